@@ -5,7 +5,7 @@ import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import { mapAhead } from "../../../shared/collections/map-ahead.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
 import {
@@ -14,6 +14,7 @@ import {
   isExpiring,
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
+import { withTagCache } from "../../../shared/policy/tag-cache.ts";
 import type { Expired, PullFacts, RepositoryFacts, RetentionDecision } from "../../protocol/retention.ts";
 import { decideRetention, NO_PULLS, nameOf, namesOf, nextExpiryMs, remainingTags } from "../../protocol/retention.ts";
 import { decideUnused, withFollowedPinned } from "../../protocol/unused-images.ts";
@@ -28,6 +29,7 @@ import type { Absence } from "../absence/contacts.ts";
 import type { Freeze } from "../absence/freeze.ts";
 import type { InUseLists } from "../in-use/in-use-lists.ts";
 import { askLastPulls, askLastPushes, type LastPulls, type LastPullsDeps, pauseEndMs } from "../pulls/last-pulls.ts";
+import { forEachYielding } from "../runtime/for-each-yielding.ts";
 import { type AwaitedEdgesDeps, awaitedEdge, edgeNameOf } from "./awaited-edges.ts";
 import { findFrozen } from "./find-frozen.ts";
 
@@ -83,12 +85,18 @@ export function expiryRulesFor({ retention, upstreams }: Policy, repo: Repositor
   return upstream === undefined ? retention.filter(({ match }) => match.matches(repo)) : [upstream];
 }
 
-export async function* repositoriesWithRetention({ lists }: Metadata, policy: Policy): AsyncGenerator<RepositoryName> {
+export async function* repositoriesWithRetention(
+  { lists, bulkReads }: Metadata,
+  policy: Policy,
+): AsyncGenerator<RepositoryName> {
   if (expiryRules(policy).length === 0) return;
   let after: RepositoryName | undefined;
   do {
     const page: readonly RepositoryName[] = await lists.repositories({ after, limit: PAGE_SIZE });
-    yield* page.filter((repo) => hasRetention(policy, repo));
+    for (const repo of page) {
+      if (hasRetention(policy, repo)) yield repo;
+      await bulkReads.yieldIfDue();
+    }
     after = page.at(-1);
   } while (after !== undefined);
 }
@@ -96,10 +104,11 @@ export async function* repositoriesWithRetention({ lists }: Metadata, policy: Po
 /** With `isMarkingOnly`, only marks (see `storeMarks`) are valid: no pulls are fetched, so `expired` is too large. */
 export async function scanRepository(
   deps: RetentionScanDeps,
-  policy: Policy,
+  wholePolicy: Policy,
   repo: RepositoryName,
   options: ScanOptions,
 ): Promise<ScannedRepository> {
+  const policy = withTagCache(wholePolicy, repo);
   const upstream = expiringUpstreamOf(policy.upstreams, repo);
   if (upstream !== undefined) return await scanCache(deps, policy, repo, { ...options, upstream });
   const { signal, isMarkingOnly = false, reportedMs } = options;
@@ -206,9 +215,9 @@ export async function planRetention(
   onRead?: OnScanProgress,
 ): Promise<RetentionPlanJson> {
   let waitingFor: string | undefined;
-  const rules = new Map<Expired["rule"], RetentionPlanJson["rules"][number]>(
+  const rules = new Map<string, RetentionPlanJson["rules"][number]>(
     expiryRules(policy).map((rule) => [
-      rule,
+      keyOf(rule),
       { rule: ruleJson(rule), ...upstreamField(rule), tags: 0, manifests: 0, manifestsLater: 0 },
     ]),
   );
@@ -229,15 +238,15 @@ export async function planRetention(
     onRead?.("repositories", 1);
     waitingFor ??= whyIncomplete(pulls) ?? (pulls && pauseUntilReport(deps, pulls, [repo])?.cause);
     for (const rule of expiryRulesFor(policy, repo)) {
-      const totals = rules.get(rule);
+      const totals = rules.get(keyOf(rule));
       if (totals === undefined || pulls === undefined) continue;
       const untilMs = pauseEndMs(pulls, pulledForMsOf(rule), deps.ageClock.now());
       if (untilMs > atMs) totals.pausedUntil = new Date(untilMs).toISOString();
     }
-    countImmutable(rules, policy, repo, tags);
+    await forEachYielding(deps.store, tags, ({ tag }) => countImmutable(rules, policy, repo, tag));
     const remaining = remainingTags(tags, expired);
     for (const one of expired) {
-      const totals = rules.get(one.rule);
+      const totals = rules.get(keyOf(one.rule));
       const keptAs = remaining.get(one.digest);
       const isFrozen = frozen.has(one);
       const awaitsReport = !isFrozen && !dueNow.has(nameOf(one));
@@ -258,27 +267,30 @@ export async function planRetention(
     }
     const deletedNow = new Set(expired.flatMap(({ kind, digest }) => (kind === "manifest" ? digest : [])));
     for (const [digest, { rule, isListed }] of unreachable) {
-      const totals = rules.get(rule);
+      const totals = rules.get(keyOf(rule));
       if (totals !== undefined && isListed !== true && !deletedNow.has(digest)) totals.manifestsLater += 1;
     }
   }
   return { rules: [...rules.values()], deletes, ...(waitingFor === undefined ? {} : { waitingFor }) };
 }
 
+/** A scan returns copies of the rules. */
+function keyOf(rule: Expired["rule"]): string {
+  return "prefix" in rule ? `upstreams ${rule.number}` : `retention ${rule.number}`;
+}
+
 function countImmutable(
-  rules: ReadonlyMap<Expired["rule"], RetentionPlanJson["rules"][number]>,
+  rules: ReadonlyMap<string, RetentionPlanJson["rules"][number]>,
   { retention, unexpirable }: Policy,
   repo: RepositoryName,
-  tags: StoredFacts["tags"],
+  tag: Tag,
 ): void {
-  for (const { tag } of tags) {
-    const by = firstMatch(unexpirable, repo, tag);
-    const rule = by && firstMatch(retention, repo, tag);
-    const totals = rule?.keep && rules.get(rule);
-    if (by === undefined || totals === undefined) continue;
-    totals.immutable ??= { tags: 0, rule: ruleJson(by) };
-    totals.immutable.tags += 1;
-  }
+  const by = firstMatch(unexpirable, repo, tag);
+  const rule = by && firstMatch(retention, repo, tag);
+  const totals = rule?.keep && rules.get(keyOf(rule));
+  if (by === undefined || totals === undefined) return;
+  totals.immutable ??= { tags: 0, rule: ruleJson(by) };
+  totals.immutable.tags += 1;
 }
 
 function countExpired(

@@ -5,6 +5,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
+import { cacheTag } from "../../../shared/policy/tag-cache.ts";
 import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
 import type { TagFacts } from "../../protocol/retention.ts";
 import type { CachedManifest, CacheFacts } from "../../protocol/unused-images.ts";
@@ -30,7 +31,7 @@ export async function isPushedManifest(view: View, { repo, digest }: ManifestNam
 export async function readCacheFacts(
   store: Store,
   repo: RepositoryName,
-  { immutable }: Policy,
+  policy: Policy,
   signal: AbortSignal,
 ): Promise<CacheFacts | undefined> {
   const [reader, graph] = [new MetadataReader(store), new RepositoryGraph(store, repo)];
@@ -45,10 +46,11 @@ export async function readCacheFacts(
     const tags: TagFacts[] = [];
     let isPinned = false;
     for (const tag of await graph.tagsOf(digest)) {
+      cacheTag(policy, repo, tag);
       const moves = await reader.register({ kind: "tag", repo, tag });
       const winner = winnerOf(moves);
       writes.push(...moves.versions.filter((version) => targetOf(version) === digest));
-      isPinned ||= hasConflict(moves) || firstMatch(immutable, repo, tag) !== undefined;
+      isPinned ||= hasConflict(moves) || firstMatch(policy.immutable, repo, tag) !== undefined;
       if (winner === undefined || (subjectOfTag(tag) ?? digest) !== digest) continue;
       // The loser of two concurrent refreshes stays in the tag's register, so it can be deleted only after the tag.
       if ((targetOf(winner) ?? digest) === digest) tags.push({ tag, digest, dot: winner.dot, hlc: winner.hlc });

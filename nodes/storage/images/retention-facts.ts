@@ -17,6 +17,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
+import { cacheTag } from "../../../shared/policy/tag-cache.ts";
 import type { Ages } from "../../protocol/ages.ts";
 import { decideRetention, NO_PULLS, type RepositoryFacts, type TagFacts } from "../../protocol/retention.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
@@ -67,7 +68,7 @@ export async function readRetentionFacts(
     const scan = new RepositoryScan(view, repo, signal, rows);
     if (!(await scan.readManifests())) return undefined;
     const tags = await scan.readTags(policy, origin);
-    await scan.readFormerTags();
+    await scan.readFormerTags(policy);
     const { manifests, gaps } = scan;
     return { repo, tags, manifests, gaps, marks: await scan.applyMarks() };
   };
@@ -159,6 +160,8 @@ class RepositoryScan {
     for await (const { key, value } of this.#nonDeleted?.tags ?? this.#reader.view.rows(keys.TAGS.under(repo))) {
       this.#signal.throwIfAborted();
       const tag = keys.tagPart(key, 1);
+      cacheTag(policy, repo, tag);
+      await this.#store.yieldIfDue();
       const row = decodeTagRow(value);
       const winner = winnerOf(row.register);
       const digest = targetOf(winner);
@@ -181,12 +184,16 @@ class RepositoryScan {
     return tags;
   }
 
-  async readFormerTags(): Promise<void> {
+  async readFormerTags(policy: Policy): Promise<void> {
     for await (const past of readFormerTags(this.#reader.view, this.#repo, [...this.manifests.keys()])) {
       const entry = this.manifests.get(past.digest);
       if (entry === undefined) continue;
       if ("firstPushMs" in past) entry.firstPushMs = Math.min(entry.firstPushMs, past.firstPushMs);
-      else if (subjectOfTag(past.tag) === undefined) entry.formerTags.push(past.tag);
+      else if (subjectOfTag(past.tag) === undefined) {
+        entry.formerTags.push(past.tag);
+        cacheTag(policy, this.#repo, past.tag);
+        await this.#store.yieldIfDue();
+      }
     }
   }
 
