@@ -319,7 +319,10 @@ export const PolicyPlanSchema = Type.Object({
   security: Type.Optional(GATE_PLAN),
   upstreams: Type.Optional(Type.Array(UpstreamSchema)),
   follow: Type.Optional(Type.Array(FOLLOW_PLAN)),
-  releases: optionalList(RELEASE_RULE, "Each immutable rule, with each replication rule that may apply to its tags."),
+  releases: optionalList(
+    RELEASE_RULE,
+    "Each immutable rule, with each replication rule that may apply to its tags; the first 2,000.",
+  ),
   coverage: COVERAGE,
   removedProtections: REMOVED_PROTECTIONS,
   warnings: WARNINGS,

@@ -1,4 +1,5 @@
 /** Compares globs by their text. An exact comparison takes exponential time, so the results are conservative. */
+import { BLOCK_BITS } from "./bounded-regex.ts";
 import { type Glob, literalStartOf } from "./glob.ts";
 
 /** A leading dot counts as a wildcard, because a stored glob may begin with `./`, which picomatch ignores. */
@@ -6,10 +7,12 @@ const WILDCARD = /[*?[{!]|^\./;
 
 /** A step is about 10 ns. */
 const COMPARISON_STEPS = 4;
-const PREFIX_CHARACTERS_PER_STEP = 16;
-const COMPILE_STEPS_PER_CHARACTER = 60;
-/** A match takes two steps per character of the glob, for every so many characters of the name. */
-const NAME_CHARACTERS_PER_PASS = 30;
+const PREFIX_CHARACTERS_PER_STEP = 4;
+const READ_STEPS = 60;
+const COMPILE_STEPS_PER_CHARACTER = 200;
+/** For each block of the name. */
+const MATCH_STEPS = 40;
+const MATCH_STEPS_PER_CHARACTER = 3;
 
 /** What the comparisons need of a glob's text. */
 type Shape = {
@@ -22,12 +25,12 @@ type Shape = {
   readonly start: string;
   /** Whether the glob ends in `/**`, and so matches everything below a name that it matches. */
   readonly isSubtree: boolean;
-  isCompiled: boolean;
 };
 
 /** Reads each glob once, so use one comparer for many pairs. */
 export class GlobComparer {
   readonly #shapes = new Map<Glob, Shape>();
+  readonly #compiled = new Set<Glob>();
   /** Is told the cost of each comparison, before the work is done. */
   readonly spend: (steps: number) => void;
 
@@ -70,14 +73,20 @@ export class GlobComparer {
 
   /** Like `glob.matches`, but counts the work. */
   matches(glob: Glob, name: string): boolean {
-    const shape = this.#shapeOf(glob);
-    this.spend(1 + shape.start.length / PREFIX_CHARACTERS_PER_STEP);
-    if (!name.startsWith(shape.start)) return false;
-    const { length } = glob.pattern;
-    if (!shape.isCompiled) this.spend(length * COMPILE_STEPS_PER_CHARACTER);
-    shape.isCompiled = true;
-    this.spend(2 * length * Math.ceil(name.length / NAME_CHARACTERS_PER_PASS));
+    const { start } = this.#shapeOf(glob);
+    this.spend(1 + start.length / PREFIX_CHARACTERS_PER_STEP);
+    if (!name.startsWith(start)) return false;
+    this.spendOnMatch(glob, name);
     return glob.matches(name);
+  }
+
+  /** Counts a match of any kind of glob. The first one compiles it. */
+  spendOnMatch(glob: Glob, name: string): void {
+    const blocks = Math.ceil((name.length + 1) / BLOCK_BITS);
+    const compileSteps = this.#compiled.has(glob) ? 0 : COMPILE_STEPS_PER_CHARACTER;
+    this.#compiled.add(glob);
+    const { length } = glob.pattern;
+    this.spend(length * compileSteps + blocks * (MATCH_STEPS + length * MATCH_STEPS_PER_CHARACTER));
   }
 
   #shapeOf(glob: Glob): Shape {
@@ -85,7 +94,7 @@ export class GlobComparer {
   }
 
   readonly #read = ({ pattern }: Glob): Shape => {
-    this.spend(COMPILE_STEPS_PER_CHARACTER + 2 * pattern.length);
+    this.spend(READ_STEPS + 2 * pattern.length);
     const prefix = pattern.split(WILDCARD, 1)[0] ?? "";
     const words = /^\{([\w-]+(?:,[\w-]+)+)\}/.exec(pattern.slice(prefix.length))?.[1]?.split(",") ?? [""];
     return {
@@ -95,7 +104,6 @@ export class GlobComparer {
       prefixes: words.toSorted().map((word) => prefix + word),
       start: literalStartOf(pattern),
       isSubtree: /^[^!].*\/\*\*$/.test(pattern),
-      isCompiled: false,
     };
   };
 }
@@ -103,8 +111,4 @@ export class GlobComparer {
 /** For a single pair. Code that compares the rules of a policy with each other runs in `analyze`. */
 export function mayOverlap(left: Glob, right: Glob): boolean {
   return new GlobComparer().mayOverlap(left, right);
-}
-
-export function covers(outer: Glob, inner: Glob): boolean {
-  return new GlobComparer().covers(outer, inner);
 }

@@ -1,11 +1,8 @@
 import type { Region } from "../cluster/identity.ts";
 import type { Glob } from "../glob/glob.ts";
-import type { Analysis } from "./analysis.ts";
+import { type Analysis, LOOKUP_STEPS } from "./analysis.ts";
 import type { Policy } from "./policy.ts";
 import { modeInRule } from "./sections/replication.ts";
-
-/** A lookup in a map or set. */
-const LOOKUP_STEPS = 3;
 
 /** Tells which regions may hold the repositories of a glob: those that no `never` rule bars for all of them. */
 export class AllowedRegions {

@@ -13,6 +13,9 @@ import type { Rule } from "./rule.ts";
 /** About 0.2 s. It suffices for 500 rules in each section, unless hundreds of them have long globs or overlap. */
 const STEPS_MAX = 20_000_000;
 export const FINDINGS_MAX = 2_000;
+/** The cost of a lookup in a map or set, and of building a short text. */
+export const LOOKUP_STEPS = 3;
+export const TEXT_STEPS = 20;
 
 /** If the analysis has not come to its end, `found` is the beginning of its result. */
 export type Findings<Finding> = { readonly found: readonly Finding[]; readonly isComplete: boolean };
@@ -60,4 +63,14 @@ export function analyze<Finding>(find: (analysis: Analysis) => Iterable<Finding>
 /** Returns what to say of an incomplete analysis. `subject` is what it has looked for. */
 export function caveatsOf({ isComplete }: Findings<unknown>, section: string, subject: string): PolicyWarningJson[] {
   return isComplete ? [] : [{ section, message: `${section} is too large to check completely for ${subject}` }];
+}
+
+/** Runs an analysis that finds warnings, and adds one if there may be more. */
+export function warningsOf(
+  section: string,
+  subject: string,
+  find: (analysis: Analysis) => Iterable<PolicyWarningJson>,
+): PolicyWarningJson[] {
+  const warnings = analyze(find);
+  return [...warnings.found, ...caveatsOf(warnings, section, subject)];
 }

@@ -1,5 +1,6 @@
 /** Finds the repositories that a policy edit affects, so that the others need not be evaluated again. */
 import { KeyObject } from "node:crypto";
+import { isJsonObject } from "../encoding/json.ts";
 import { sha256 } from "../encoding/sha256.ts";
 import { compileGlob } from "../glob/glob.ts";
 import type { RepositoryName } from "../oci/reference.ts";
@@ -19,10 +20,19 @@ export type Fingerprint = { readonly global: string; readonly rules: readonly Ru
 /** Equal for sections that differ only in comments and layout. `hash` covers all of `rules`. */
 export type SectionFingerprint = { readonly hash: string; readonly rules: readonly RuleFingerprint[] };
 
+/** A rule can have a megabyte, and is hashed for each repository or page of a scan. Rules share keys and the root. */
+const hashesByRule = new WeakMap<Rule, string[]>();
+const pemsByKey = new WeakMap<KeyObject, unknown>();
+const hashesByRoot = new WeakMap<object, string>();
+
 /** Hashes parsed rules: plain values, globs, maps, sets and crypto keys. Each list is a separate first-match list. */
 export function fingerprintOf(...lists: readonly (readonly Rule[])[]): SectionFingerprint {
   const rules = lists.flatMap((list, index) =>
-    list.map((rule) => ({ match: rule.match.pattern, hash: hashOf({ ...rule, number: index }) })),
+    list.map((rule) => {
+      const hashes = hashesByRule.getOrInsert(rule, []);
+      hashes[index] ??= hashOf({ ...rule, number: index });
+      return { match: rule.match.pattern, hash: hashes[index] };
+    }),
   );
   return { hash: hashOf(rules), rules };
 }
@@ -55,10 +65,24 @@ export function matcherOf(scope: RepositoryScope): ((repo: RepositoryName) => bo
 
 /** Accepts the same kinds of values as `fingerprintOf`. */
 export function hashOf(value: unknown): string {
-  const text = JSON.stringify(value, (_, part: unknown): unknown => {
+  const text = JSON.stringify(value, (key, part: unknown): unknown => {
+    // Every keyless rule refers to the policy's one root.
+    if (key === "trustedRoot" && isJsonObject(part)) return trustedRootHash(part);
     // A `KeyObject` has no enumerable fields, so all keys would hash the same.
-    if (part instanceof KeyObject) return part.export({ type: "spki", format: "pem" });
+    if (part instanceof KeyObject) return pemsByKey.getOrInsertComputed(part, pemOf);
     return part instanceof Map || part instanceof Set ? Array.from<unknown>(part) : part;
   });
+  return shortHash(text);
+}
+
+export function trustedRootHash(root: object): string {
+  return hashesByRoot.getOrInsertComputed(root, () => shortHash(JSON.stringify(root)));
+}
+
+function pemOf(key: KeyObject): unknown {
+  return key.export({ type: "spki", format: "pem" });
+}
+
+function shortHash(text: string): string {
   return sha256(Buffer.from(text)).toString("base64url", 0, 15);
 }

@@ -3,6 +3,7 @@
 import { type Static, type TArray, type TOptional, type TSchema, Type } from "typebox";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../limits.ts";
 import { RegistryError } from "../oci/errors.ts";
+import type { ParsedSigners } from "../security/signers.ts";
 import { TRUSTED_ROOT } from "../security/trusted-root.ts";
 
 import { parseDuration } from "../units.ts";
@@ -95,8 +96,9 @@ export type Policy = {
 
 export function parsePolicy(document: PolicyDocument): Policy {
   const replication = (document.replication ?? []).map(parseReplicationRule);
-  const security = document.security?.map((rule, index) => parseSecurityRule(rule, index, document.trustedRoot));
   const immutable = (document.immutable ?? []).map(parseImmutableRule);
+  const signers: ParsedSigners = new Map();
+  const security = document.security?.map((rule, at) => parseSecurityRule(rule, at, document.trustedRoot, signers));
   return {
     isUnknown: false,
     document,

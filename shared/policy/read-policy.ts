@@ -26,13 +26,28 @@ const EXPANDED_SIZE_MAX = 16 * POLICY_BYTES_MAX;
 
 /** `regions` are those that have members. Errors are sorted by line. */
 export function readPolicy(source: string, regions: readonly Region[], ctx: PolicyContext = {}): YamlResult<Policy> {
+  const steps = readPolicyInSteps(source, regions, ctx);
+  for (;;) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+  }
+}
+
+/** `readPolicy` for a node, which serves other requests between the steps. */
+export function* readPolicyInSteps(
+  source: string,
+  regions: readonly Region[],
+  ctx: PolicyContext = {},
+): Generator<void, YamlResult<Policy>> {
   const { isStored = false } = ctx;
   if (Buffer.byteLength(source) > POLICY_BYTES_MAX) {
     return invalid([{ line: undefined, message: `the policy is larger than ${formatSize(POLICY_BYTES_MAX)}` }]);
   }
   const document = readYaml(source, POLICY_SCHEMA, isStored ? undefined : EXPANDED_SIZE_MAX, policyKeyName);
   if (document.kind === "invalid") return invalid(document.mistakes);
+  yield;
   const policy = parsePolicy(document.value);
+  yield;
   const problems = [
     ...(isStored ? [] : refusedGlobs(document.value).take(PROBLEMS_MAX)),
     ...policy.replication.flatMap(replicationProblems),
@@ -40,9 +55,12 @@ export function readPolicy(source: string, regions: readonly Region[], ctx: Poli
     ...policy.security.flat().flatMap(securityProblems),
     ...regionProblems(policy, regions, ctx).take(PROBLEMS_MAX),
     ...networkProblems(policy).take(PROBLEMS_MAX),
-    ...upstreamProblems(policy),
-    ...exportProblems(policy).take(PROBLEMS_MAX),
+    ...upstreamProblems(policy).take(PROBLEMS_MAX),
   ];
+  for (const problem of exportProblems(policy)) {
+    if (problem === undefined) yield;
+    else if (problems.push(problem) >= PROBLEMS_MAX) break;
+  }
   return problems.length > 0
     ? invalid(problems.slice(0, PROBLEMS_MAX).map(document.locate))
     : { ...document, value: policy };

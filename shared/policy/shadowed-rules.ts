@@ -1,107 +1,48 @@
-/**
- * Finds the rules that can never apply, because earlier ones match all that they do. Globs are compared by their text,
- * so an intricate case may be missed, but there are no false positives.
- */
+/** Finds the rules that can never apply, because earlier ones match all that they do. */
 import type { PolicyWarningJson } from "../api/policies.ts";
-import { covers, mayOverlap } from "../glob/compare.ts";
-import { compileGlob, type Glob } from "../glob/glob.ts";
-import { expandBraces } from "../glob/syntax.ts";
-import type { Policy } from "./policy.ts";
-import { formatRule, IMAGE_SECTIONS, parseRule, type Rule, ruleJson } from "./rule.ts";
+import { type Analysis, warningsOf } from "./analysis.ts";
+import type { Policy, PolicyDocument } from "./policy.ts";
+import { formatRule, IMAGE_SECTIONS, parseRule, ruleJson } from "./rule.ts";
+import { RuleUnion } from "./rule-union.ts";
 import { type BandwidthRule, minutesOf } from "./sections/bandwidth.ts";
 import { formatLimitRule, type LimitRule } from "./sections/limits.ts";
 import { OTHER_REGIONS } from "./sections/replication.ts";
 
-/** Work budget per section. A comparison costs the product of two lengths; this covers 500 rules with short globs. */
-const STEPS_MAX = 60_000_000;
-const GLOB_BASE_COST = 8;
-const ALTERNATIVES_MAX = 16;
 const LISTED_RULES_MAX = 5;
 
 export function shadowedRules({ document, bandwidth, prices, limits }: Policy): PolicyWarningJson[] {
-  const warnings = [
+  return [
     ...shadowedLinkRules("bandwidth", bandwidth, "have no limit"),
     ...shadowedLinkRules("prices", prices, "are free"),
     ...shadowedLimitRules(limits),
+    ...IMAGE_SECTIONS.flatMap((section) =>
+      warningsOf(section, "rules that never apply", (analysis) => shadowedImageRules(analysis, document, section)),
+    ),
   ];
-  for (const section of IMAGE_SECTIONS) {
-    const earlier = new EarlierRules();
-    for (const [index, rawRule] of (document[section] ?? []).entries()) {
-      const rule = parseRule(rawRule, index);
-      const by = earlier.add(rule);
-      if (earlier.isExhausted) {
-        warnings.push({
-          section,
-          message: `${section} is too large to check from rule ${rule.number} on for rules that never apply`,
-        });
-        break;
-      }
-      // `never` applies regardless of rule order.
-      const modes = "regions" in rawRule ? Object.values(rawRule.regions ?? {}) : [];
-      const hasNever = modes.includes("never");
-      const isOnlyNever = hasNever && new Set(modes).size === 1 && Object.keys(rawRule).length === 2;
-      if (by.length === 0 || isOnlyNever) continue;
-      warnings.push(warningOf(section, formatRule(ruleJson(rule)), by, hasNever ? ", except for its `never`" : ""));
+}
+
+function* shadowedImageRules(
+  analysis: Analysis,
+  document: PolicyDocument,
+  section: (typeof IMAGE_SECTIONS)[number],
+): Generator<PolicyWarningJson> {
+  const [earlier, earlierUnexpirable] = [new RuleUnion(analysis), new RuleUnion(analysis)];
+  for (const [index, rawRule] of (document[section] ?? []).entries()) {
+    const rule = parseRule(rawRule, index);
+    // An immutable rule keeps its tags from retention even behind an expirable one.
+    const isExpirable = "expirable" in rawRule && rawRule.expirable;
+    const by = (isExpirable ? earlier : earlierUnexpirable).covering(rule)?.map(({ number }) => number);
+    if (by === undefined) {
+      earlier.add(rule);
+      if (!isExpirable) earlierUnexpirable.add(rule);
+      continue;
     }
+    // `never` applies regardless of rule order.
+    const modes = "regions" in rawRule ? Object.values(rawRule.regions ?? {}) : [];
+    const hasNever = modes.includes("never");
+    if (hasNever && new Set(modes).size === 1 && Object.keys(rawRule).length === 2) continue;
+    yield warningOf(section, formatRule(ruleJson(rule)), by, hasNever ? ", except for its `never`" : "");
   }
-  return warnings;
-}
-
-type Alternatives = {
-  readonly number: number;
-  readonly match: readonly Glob[];
-  readonly tags: readonly Glob[] | undefined;
-};
-
-class EarlierRules {
-  readonly #rules: Alternatives[] = [];
-  #stepsLeft = STEPS_MAX;
-
-  get isExhausted(): boolean {
-    return this.#stepsLeft < 0;
-  }
-
-  /** Returns the numbers of the rules that together shadow this one; none if it may apply. */
-  add({ number, match, tags }: Rule): readonly number[] {
-    const rule = { number, match: alternativesOf(match), tags: tags && alternativesOf(tags) };
-    const by = new Set<number>();
-    const isShadowed = rule.match.every((name) => {
-      const candidates = this.#rules.filter((earlier) => this.#anyCovers(earlier.match, name));
-      return (rule.tags ?? [undefined]).every((tag) => {
-        const first = candidates.find((earlier) => this.#coversTag(earlier.tags, tag));
-        if (first !== undefined) by.add(first.number);
-        return first !== undefined;
-      });
-    });
-    if (isShadowed) return [...by].toSorted((left, right) => left - right);
-    this.#rules.push(rule);
-    return [];
-  }
-
-  /** A rule without `tags` also covers untagged images, which no glob matches. */
-  #coversTag(outer: Alternatives["tags"], inner: Glob | undefined): boolean {
-    if (outer === undefined || inner === undefined) return outer === undefined;
-    return outer[0]?.pattern === "*" || this.#anyCovers(outer, inner);
-  }
-
-  #anyCovers(outers: readonly Glob[], inner: Glob): boolean {
-    return outers.some((outer) => {
-      this.#stepsLeft -= (GLOB_BASE_COST + outer.pattern.length) * (GLOB_BASE_COST + inner.pattern.length);
-      return !this.isExhausted && mayOverlap(outer, inner) && (covers(outer, inner) || coversStars(outer, inner));
-    });
-  }
-}
-
-/** Replaces the inner wildcards by `%`. Only an outer star can match that, and it then matches any text there. */
-function coversStars(outer: Glob, { pattern }: Glob): boolean {
-  return !/[?[!]/.test(outer.pattern) && !/[[{!]|\*\*/.test(pattern) && outer.matches(pattern.replaceAll(/[*?]/g, "%"));
-}
-
-function alternativesOf(glob: Glob): readonly Glob[] {
-  const patterns = glob.pattern.startsWith("!") ? undefined : expandBraces(glob.pattern);
-  return patterns === undefined || patterns.length > ALTERNATIVES_MAX || patterns.includes("")
-    ? [glob]
-    : patterns.map(compileGlob);
 }
 
 type LinkRule = Pick<BandwidthRule, "from" | "to"> & Partial<Pick<BandwidthRule, "window">>;

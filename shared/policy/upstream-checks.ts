@@ -1,9 +1,10 @@
 /** Errors and warnings of `policy plan` and `apply` for the `upstreams` section. */
 import type { PolicyWarningJson, RemovedProtectionJson } from "../api/policies.ts";
 import { formatDuration } from "../format.ts";
-import { covers, mayOverlap } from "../glob/compare.ts";
 import { hostnameOf, isLoopbackHost } from "../host-port.ts";
 import type { Problem } from "../yaml/problem.ts";
+import { type Analysis, warningsOf } from "./analysis.ts";
+import { FOLLOW_EXCESS, followCapacity } from "./follow-capacity.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, type Rule, ruleJson } from "./rule.ts";
 import { isExpiring, isHub, type UpstreamRule } from "./sections/upstreams.ts";
@@ -35,7 +36,16 @@ function contains(outer: UpstreamRule, inner: UpstreamRule): boolean {
   return `${inner.prefix}/`.startsWith(`${outer.prefix}/`);
 }
 
-export function* upstreamWarnings({ upstreams, retention }: Policy): Generator<PolicyWarningJson> {
+export function upstreamWarnings(policy: Policy): PolicyWarningJson[] {
+  return warningsOf(section, "rules that have no effect", (analysis) => findWarnings(analysis, policy));
+}
+
+function* findWarnings(analysis: Analysis, { upstreams, retention }: Policy): Generator<PolicyWarningJson> {
+  const { excess } = followCapacity(upstreams);
+  if (excess !== undefined) {
+    const { upstream, rule } = excess;
+    yield { section, message: `upstream ${upstream.prefix}: follow ${formatRule(ruleJson(rule))}: ${FOLLOW_EXCESS}` };
+  }
   for (const { prefix, url, allow, follow } of upstreams) {
     if (url.startsWith("http:") && !isLoopbackHost(hostnameOf(new URL(url)))) {
       yield { section, message: `upstream ${prefix} is read without TLS, so its tags can be forged in transit` };
@@ -47,7 +57,7 @@ export function* upstreamWarnings({ upstreams, retention }: Policy): Generator<P
       const start = `upstream ${prefix}: follow ${match.pattern}`;
       if (match.pattern.startsWith(`${prefix}/`)) {
         yield { section, message: `${start} is matched against names without the prefix` };
-      } else if (!mayOverlap(match, allow)) {
+      } else if (!analysis.mayOverlap(match, allow)) {
         yield { section, message: `${start} copies nothing, because it is outside allow` };
       }
     }
@@ -60,25 +70,27 @@ export function* upstreamWarnings({ upstreams, retention }: Policy): Generator<P
   }
 }
 
-export function upstreamLosses(before: Policy, after: Policy): readonly RemovedProtectionJson[] {
+export function upstreamLosses(analysis: Analysis, before: Policy, after: Policy): Iterable<RemovedProtectionJson> {
   const successors = new Map(after.upstreams.map((rule) => [rule.prefix, rule]));
   return before.upstreams
+    .values()
     .filter((old) => !isHub(old))
     .flatMap((old) =>
-      lossesOf(old, successors.get(old.prefix), after)
+      lossesOf(analysis, old, successors.get(old.prefix), after)
         .filter((loss) => loss !== false)
         .map((loss) => ({ section, message: `upstream ${old.prefix}: ${loss}` })),
     );
 }
 
 function lossesOf(
+  analysis: Analysis,
   old: UpstreamRule,
   next: UpstreamRule | undefined,
   { retention }: Policy,
 ): readonly (string | false)[] {
   const endsExpiry = isExpiring(old) && next?.unusedForMs === undefined;
   const takeovers = retention
-    .filter(({ match }) => endsExpiry && mayOverlap(match, old.match))
+    .filter(({ match }) => endsExpiry && analysis.mayOverlap(match, old.match))
     .map(
       (rule) => `retention ${formatRule(ruleJson(rule))} takes the place of unusedFor, and may delete images in use`,
     );
@@ -86,14 +98,15 @@ function lossesOf(
     return ["its names can be pushed to, and what is cached is no longer refreshed", ...takeovers];
   }
   const { unusedForMs = Number.POSITIVE_INFINITY } = old;
+  const pruned = new Set(old.follow.filter(({ prunes }) => prunes).map(formatGlobs));
   return [
     ...takeovers,
     next.url !== old.url && `its tags will follow ${next.url} instead of ${old.url}; what is cached stays`,
     next.allow.pattern !== old.allow.pattern &&
-      !covers(old.allow, next.allow) &&
+      !analysis.covers(old.allow, next.allow) &&
       `more than ${old.allow.pattern} can be fetched`,
     ...next.follow
-      .filter((rule) => rule.prunes && !old.follow.some((was) => was.prunes && formatGlobs(was) === formatGlobs(rule)))
+      .filter((rule) => rule.prunes && !pruned.has(formatGlobs(rule)))
       .map((rule) => `${formatGlobs(rule)} is deleted here when the upstream deletes it`),
     isExpiring(next) &&
       next.unusedForMs < unusedForMs &&

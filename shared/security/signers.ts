@@ -1,5 +1,5 @@
 /** Whose signature a security rule accepts: the entries of its `signedBy`. */
-import { createPublicKey, type KeyObject } from "node:crypto";
+import { createPublicKey, KeyObject } from "node:crypto";
 import { Type } from "typebox";
 import type { Glob } from "../glob/glob.ts";
 import { compileIdentityGlob, identityGlobField } from "../glob/identity-glob.ts";
@@ -28,6 +28,8 @@ export type Signers = {
   readonly trustedRoot: TrustedRoot | undefined;
 };
 
+export type ParsedSigners = Map<string, KeyObject | TrustedIdentity>;
+
 const IDENTITY = closedObject({
   issuer: checkedString(
     (url) => /^https?:\/\/[^\s*]+$/.test(url),
@@ -48,19 +50,30 @@ export const SIGNER = Type.Refine(
   () => "must be one ECDSA, RSA or Ed25519 public key in PEM, such as the content of cosign.pub",
 );
 
+/** `parsed` is shared by the rules of a policy: an entry is costly to parse, and YAML aliases can repeat it often. */
 export function parseSigners(
   written: readonly (string | SignerIdentity)[],
   trustedRoot: TrustedRoot | undefined,
+  parsed: ParsedSigners = new Map(),
 ): Signers {
-  const identities = written.filter((signer) => typeof signer !== "string");
+  const signers = [
+    ...new Set(written.map((signer) => parsed.getOrInsertComputed(JSON.stringify(signer), () => parseSigner(signer)))),
+  ];
+  const identities = signers.filter((signer) => "issuer" in signer);
   return {
-    keys: written.filter((signer) => typeof signer === "string").map((pem) => validated(parsePublicKey(pem))),
-    identities: identities.map(({ issuer, identity, repository }) => ({
-      issuer,
-      identity: compileIdentityGlob(identity),
-      repository: repository === undefined ? defaultRepository(issuer, identity) : compileIdentityGlob(repository),
-    })),
+    keys: signers.filter((signer) => signer instanceof KeyObject),
+    identities,
     trustedRoot: identities.length === 0 ? undefined : trustedRoot,
+  };
+}
+
+function parseSigner(signer: string | SignerIdentity): KeyObject | TrustedIdentity {
+  if (typeof signer === "string") return validated(parsePublicKey(signer));
+  const { issuer, identity, repository } = signer;
+  return {
+    issuer,
+    identity: compileIdentityGlob(identity),
+    repository: repository === undefined ? defaultRepository(issuer, identity) : compileIdentityGlob(repository),
   };
 }
 

@@ -4,6 +4,7 @@
  * default: GitLab issues no identity for a pipeline that another project defines, and an e-mail address has no repository.
  */
 import { isPublicIssuer } from "../auth/public-issuers.ts";
+import { sha256 } from "../encoding/sha256.ts";
 import type { Glob } from "../glob/glob.ts";
 
 /** GitHub's cloud, with or without an enterprise's name, and GitHub Enterprise Server. */
@@ -12,6 +13,7 @@ const OWNER_URL = /^https?:\/\/[^/*{]+\/[^/*{]+(?=\/)/;
 const FIRST_ALTERNATIVES = /^([^*{]*)\{([^}]*)\}(.*)$/;
 /** Each list of alternatives multiplies the number of patterns. */
 const EXPANSIONS_MAX = 1_000;
+const LIST_LENGTH_MAX = 1_024;
 
 /** For an identity that leaves the owner open, at an issuer where anybody can become an owner. */
 export const NO_REPOSITORY: Glob = { pattern: "", matches: () => false };
@@ -22,8 +24,11 @@ export function defaultRepository(issuer: string, identity: string): Glob | unde
   // GitHub ignores case in names, so a workflow's URL and its caller's may spell one owner differently.
   const owners = ownersIn(identity.toLowerCase());
   if (owners === undefined) return isPublicIssuer(issuer) ? NO_REPOSITORY : undefined;
+  const list = owners.join();
+  // The pattern is only compared and hashed, and a list can be a thousand times as long as its identity.
+  const listed = list.length > LIST_LENGTH_MAX ? sha256(Buffer.from(list)).toString("hex") : list;
   return {
-    pattern: `${owners.length === 1 ? owners.join() : `{${owners.join()}}`}/*`,
+    pattern: `${owners.length === 1 ? list : `{${listed}}`}/*`,
     matches: (repository) => owners.includes(OWNER_URL.exec(repository.toLowerCase())?.[0] ?? ""),
   };
 }

@@ -33,14 +33,14 @@ export function exercisedRules(
   };
   // These apply wherever they stand. Of the others, only the first of its section that matches does.
   const unordered = new Set<Rule>([...neverRules, ...immutable, ...exports]);
-  const totalsUnder = (rule: Rule | undefined, rivals: readonly Rule[]): ImageTotals =>
-    totalsOf(
-      pushed.filter(
-        ({ repository, tag }) => firstMatch(rivals, parseRepositoryName(repository), parseTag(tag)) === rule,
-      ),
-    );
-  const rules = Object.entries(sections).flatMap(([section, all]) =>
-    all.map((rule) => ({ section, rule: ruleJson(rule), ...totalsUnder(rule, unordered.has(rule) ? [rule] : all) })),
-  );
-  return { rules, withoutReplicationRule: totalsUnder(undefined, replication) };
+  const byFirstMatch = (rivals: readonly Rule[]): ReadonlyMap<Rule | undefined, readonly RequestRecord[]> =>
+    Map.groupBy(pushed, ({ repository, tag }) => firstMatch(rivals, parseRepositoryName(repository), parseTag(tag)));
+  const rules = Object.entries(sections).flatMap(([section, all]) => {
+    const inOrder = byFirstMatch(all);
+    return all.map((rule) => {
+      const pushes = (unordered.has(rule) ? byFirstMatch([rule]) : inOrder).get(rule);
+      return { section, rule: ruleJson(rule), ...totalsOf(pushes ?? []) };
+    });
+  });
+  return { rules, withoutReplicationRule: totalsOf(byFirstMatch(replication).get(undefined) ?? []) };
 }

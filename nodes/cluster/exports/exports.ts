@@ -132,17 +132,17 @@ export class Exports implements SyncWork {
 
   #applyPolicy(): void {
     const { policy, clock } = this.#deps;
-    const unmatched = new Set(this.#jobs);
+    const hashOf = (rule: ExportRule): string => fingerprintOf([rule]).hash;
+    const unmatched = Map.groupBy(this.#jobs, ({ rule }) => hashOf(rule));
     this.#jobs = policy.current().exports.map((rule) => {
-      const kept = unmatched.values().find((job) => fingerprintOf([job.rule]).hash === fingerprintOf([rule]).hash);
+      const kept = unmatched.get(hashOf(rule))?.shift();
       const fresh = { backlog: new ExportBacklog(clock), removed: new AbortController(), checkedAtMs: undefined };
       if (kept === undefined) return { ...fresh, rule, copied: 0, isResyncing: true };
-      unmatched.delete(kept);
       kept.rule = rule;
       kept.backlog.retryAll();
       return kept;
     });
-    for (const { removed } of unmatched) removed.abort(new Error("the rule was removed"));
+    for (const { removed } of [...unmatched.values()].flat()) removed.abort(new Error("the rule was removed"));
     this.#subscription.revisit();
     this.#wakeup.notify();
   }

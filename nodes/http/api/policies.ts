@@ -61,7 +61,7 @@ export const POLICY_ROUTES: readonly Route[] = [
   longApiRoute(POLICIES_API.plan, {
     access: "view-cluster",
     summary: "What a policy would change, copy, remove and block; changes nothing",
-    handle: async ({ json, query: { rollbackTo }, signal, caller }, { operations }, onProgress) => {
+    handle: async ({ json, query: { rollbackTo }, signal, caller }, { operations, timers }, onProgress) => {
       const earlier = rollbackTo === undefined ? undefined : await operations.policyHistory.find(rollbackTo);
       const text = earlier?.text ?? json.text;
       const policy = await operations.applyPolicy.applicableOrCurrent(text, earlier?.version);
@@ -77,10 +77,16 @@ export const POLICY_ROUTES: readonly Route[] = [
       const { coverage, warnings } = await operations.countRuleCoverage(policy, signal, { onRead: onProgress });
       const follow = isLocal ? [] : await operations.planFollow(policy, signal);
       const refused = await operations.refusedPulls.warningsOf(current, policy);
+      // Each analysis can take a part of a second, so other requests run between them.
+      await timers.sleep(0, signal);
       const failing = operations.policyAlerts.failingPushes(policy);
+      await timers.sleep(0, signal);
+      const ofRules = operations.applyPolicy.warningsOf(policy);
+      await timers.sleep(0, signal);
       if (isLocal) warnings.push(...omittedFromLocalPlan(policy, current));
       if (text !== undefined) warnings.push(...(await operations.policyHistory.state()).conflicts.map(replacesLoser));
       const removedProtections = operations.applyPolicy.removedBy(policy);
+      await timers.sleep(0, signal);
       const { ring } = operations.placement.map;
       const members = ring.membersIn(ring.regions);
       const releases = releaseRules(policy, ring.regions).found.map((rule) => releaseRuleJson(rule, members));
@@ -104,7 +110,7 @@ export const POLICY_ROUTES: readonly Route[] = [
         ...(follow.length === 0 ? {} : { follow }),
         ...(coverage.length === 0 ? {} : { coverage }),
         removedProtections,
-        ...warningsJson([...failing, ...refused, ...operations.applyPolicy.warningsOf(policy), ...warnings]),
+        ...warningsJson([...failing, ...refused, ...ofRules, ...warnings]),
       };
     },
   }),

@@ -43,7 +43,7 @@ export class DescribeSync {
   /** Returns the state of each rule according to these reports. */
   rulesIn(reports: readonly NodeReport[]): SyncRuleJson[] {
     const progress = reports.flatMap(({ nodeInfo: { node }, sync = [] }) => sync.map((one) => ({ ...one, node })));
-    return this.#deps.sync.rules().map((rule) => statusOf(rule, progress));
+    return statusesOf(this.#deps.sync.rules(), progress);
   }
 
   /** Runs every rule on this node now, and returns the result. @throws as `status`. */
@@ -51,13 +51,18 @@ export class DescribeSync {
     const { policy, sync, self } = this.#deps;
     expectPolicyKnown(policy.current());
     const progress = (await sync.runNow(signal)).map((one) => ({ ...one, node: self.node }));
-    return { rules: sync.rules().map((rule) => statusOf(rule, progress)), unanswered: [] };
+    return { rules: statusesOf(sync.rules(), progress), unanswered: [] };
   }
+}
+
+function statusesOf(rules: readonly SyncRule[], progress: readonly NodeProgress[]): SyncRuleJson[] {
+  const byRule = Map.groupBy(progress, ({ rule }) => rule);
+  return rules.map((rule) => statusOf(rule, byRule.get(rule.rule) ?? []));
 }
 
 function statusOf({ kind, rule, match, remote }: SyncRule, all: readonly NodeProgress[]): SyncRuleJson {
   // A member with an older policy may have a different rule at the same index.
-  const reports = all.filter((one) => one.rule === rule && one.match === match && one.remote === remote);
+  const reports = all.filter((one) => one.match === match && one.remote === remote);
   const sum = (field: "behind" | "copied" | "pruned"): number => reports.reduce((total, one) => total + one[field], 0);
   const checkTimes = reports.flatMap((one) => one.checkedAt ?? []);
   const checkedAt = checkTimes.length === reports.length ? checkTimes.toSorted()[0] : undefined;

@@ -9,12 +9,14 @@ import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { describeRefusedPulls } from "../../../shared/status/refused-pulls.ts";
 import type { Drain } from "../../cluster/membership/drain.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
 
 const PAGE_REPOSITORIES = 500;
 const LISTED_MAX = 10;
 
-type RefusedPullsDeps = {
+type RefusedPullsDeps = Pick<Ports, "timers"> & {
   readonly lists: Pick<Lists, "repositories">;
   readonly policy: Pick<PolicyView, "current">;
   readonly membership: Pick<Membership, "members">;
@@ -73,7 +75,7 @@ export class RefusedPulls {
     const groups = new Map<string, RefusedPullsJson>();
     for (let after: RepositoryName | undefined; ;) {
       const page = await this.#deps.lists.repositories({ after, limit: PAGE_REPOSITORIES });
-      for (const repo of page) {
+      await forEachYielding(this.#deps.timers, page, (repo) => {
         const byRule = Map.groupBy(regionsFor(repo), (region) => neverRuleFor(policy, repo, region)?.match.pattern);
         for (const [match, regions] of byRule) {
           if (match === undefined) continue;
@@ -86,7 +88,7 @@ export class RefusedPulls {
           group.count += 1;
           if (group.count <= listedMax) group.repositories.push(repo);
         }
-      }
+      });
       if (page.length < PAGE_REPOSITORIES) return [...groups.values()];
       after = page.at(-1);
     }

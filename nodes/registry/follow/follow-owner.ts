@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember } from "../../../shared/cluster/member.ts";
-import { mayOverlap } from "../../../shared/glob/compare.ts";
+import { GlobComparer } from "../../../shared/glob/compare.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -52,11 +52,14 @@ export class FollowOwner {
     return this.#isElected(({ region }) => !bansRegion(this.#deps.policy.current(), repo, region));
   }
 
-  /** Whether this node may own any of the upstream's repositories. */
-  mayOwnPartOf({ match }: UpstreamRule): boolean {
+  /** Returns the upstreams of whose repositories this node may own any. */
+  partlyOwned(upstreams: readonly UpstreamRule[]): readonly UpstreamRule[] {
     const { policy, metadata } = this.#deps;
-    const isSplit = policy.current().neverRules.some((rule) => mayOverlap(rule.match, match));
-    return this.#isElected(({ region }) => !isSplit || region === metadata.self.region);
+    const globs = new GlobComparer();
+    return upstreams.filter(({ match }) => {
+      const isSplit = policy.current().neverRules.some((rule) => globs.mayOverlap(rule.match, match));
+      return this.#isElected(({ region }) => !isSplit || region === metadata.self.region);
+    });
   }
 
   #isElected(isEligible: (member: ClusterMember) => boolean): boolean {

@@ -5,6 +5,7 @@
 
 import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
 import { Listeners } from "../../../shared/collections/listeners.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { decodeKey, decodeRegister } from "../../../shared/crdt/change.ts";
 import { isFromUpstream, isRetentionDelete, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
@@ -12,7 +13,13 @@ import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isImageMediaType } from "../../../shared/oci/media-types.ts";
 import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { fingerprintOf } from "../../../shared/policy/fingerprint.ts";
-import type { PolicyView } from "../../../shared/policy/policy.ts";
+import {
+  FOLLOW_EXCESS,
+  type FollowCapacity,
+  type Followed,
+  followCapacity,
+} from "../../../shared/policy/follow-capacity.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { type UpstreamRule, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { StartCatchUp } from "../../cluster/health/start-catch-up.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
@@ -24,11 +31,13 @@ import { FollowOwner, type FollowOwnerDeps } from "./follow-owner.ts";
 import { Follower, type FollowerDeps } from "./follower.ts";
 import { manifestsIfComplete } from "./image-parts.ts";
 import { type ListenDeps, listen } from "./listen.ts";
-import { describeRule, followedIn } from "./listing.ts";
+import { describeRule } from "./listing.ts";
 import type { RepositoryFollower } from "./repository-follower.ts";
 
 const CATCH_UP_POLL_MS = 250;
 const OWNER_POLL_MS = 30_000;
+/** The reports of all rules travel in one message. Beyond this, each has only its first problem. */
+const REPORTED_PROBLEMS_MAX = 2_000;
 
 type FollowDeps = FollowerDeps &
   FollowOwnerDeps &
@@ -39,12 +48,20 @@ type FollowDeps = FollowerDeps &
     readonly startCatchUp: Pick<StartCatchUp, "check">;
   };
 
+/** `byUpstream` has the rules that are run, and `sinceMs` says when this node first read the policy. */
+type Capacity = FollowCapacity & {
+  readonly byUpstream: ReadonlyMap<UpstreamRule, readonly Followed[]>;
+  readonly sinceMs: number;
+};
+
 type Running = { readonly followers: readonly Follower[]; readonly stop: AbortController };
 
 export class Follow implements SyncWork {
   readonly #deps: FollowDeps;
   readonly #owner: FollowOwner;
   readonly #running = new Map<string, Running>();
+  readonly #capacities = new WeakMap<Policy, Capacity>();
+  readonly #turns = new Mutex();
   readonly #listeners = new Listeners();
 
   constructor(deps: FollowDeps) {
@@ -58,7 +75,7 @@ export class Follow implements SyncWork {
     deps.workers.add({
       name: "follow",
       work: async (signal) => {
-        const hasRules = this.rules().length > 0;
+        const hasRules = this.#capacity().running.length > 0;
         pauseMs = CATCH_UP_POLL_MS;
         // Wait for this node's startup catch-up, or it would download images that the cluster already has.
         if (hasRules && !deps.startCatchUp.check().isPassing) return "idle";
@@ -73,11 +90,18 @@ export class Follow implements SyncWork {
   }
 
   rules(): readonly SyncRule[] {
-    return followedIn(this.#deps.policy.current()).map(describeRule);
+    const { running, excess } = this.#capacity();
+    return running.concat(excess ?? []).map(describeRule);
   }
 
   reports(): readonly SyncReport[] {
-    return this.#followers().map((follower) => follower.report());
+    const followers = this.#followers();
+    const problemsMax = Math.ceil(REPORTED_PROBLEMS_MAX / followers.length);
+    const reports = followers.map((follower) => follower.report());
+    return [
+      ...reports.map((report) => ({ ...report, problems: report.problems.slice(0, problemsMax) })),
+      ...this.#excessReports(),
+    ];
   }
 
   /** Counts the wanted images that are completely stored, with their attachments. */
@@ -129,16 +153,41 @@ export class Follow implements SyncWork {
   }
 
   async runNow(signal: AbortSignal): Promise<readonly SyncReport[]> {
-    const { policy, upstreamAccess, workers } = this.#deps;
+    const { upstreamAccess, workers } = this.#deps;
     const abort = AbortSignal.any([signal, workers.signal]);
     const reports: SyncReport[] = [];
-    for (const upstream of policy.current().upstreams.filter(({ follow }) => follow.length > 0)) {
+    for (const upstream of this.#capacity().byUpstream.keys()) {
       upstreamAccess.resume(upstream);
-      for (const follower of this.#running.get(keyOf(upstream))?.followers ?? this.#followersOf(upstream, abort)) {
+      for (const follower of this.#running.get(this.#keyOf(upstream))?.followers ??
+        this.#followersOf(upstream, abort)) {
         reports.push(await follower.runNow(abort));
       }
     }
-    return reports;
+    return [...reports, ...this.#excessReports()];
+  }
+
+  #capacity(): Capacity {
+    return this.#capacities.getOrInsertComputed(this.#deps.policy.current(), ({ upstreams }) => {
+      const capacity = followCapacity(upstreams);
+      const byUpstream = Map.groupBy(capacity.running, ({ upstream }) => upstream);
+      return { ...capacity, byUpstream, sinceMs: this.#deps.clock.wallMs() };
+    });
+  }
+
+  #excessReports(): readonly SyncReport[] {
+    const { excess, sinceMs } = this.#capacity();
+    if (excess === undefined) return [];
+    const rule = describeRule(excess);
+    const problem = {
+      kind: "invalid",
+      message: `${rule.rule}: ${FOLLOW_EXCESS}`,
+      since: new Date(sinceMs).toISOString(),
+    };
+    return [{ ...rule, behind: 0, copied: 0, pruned: 0, problems: [problem] }];
+  }
+
+  #keyOf(upstream: UpstreamRule): string {
+    return `${upstream.number} ${this.#capacity().byUpstream.get(upstream)?.length} ${fingerprintOf([upstream]).hash}`;
   }
 
   /** Schedules a comparison when a client on any node pulls a followed tag that is not copied, or deletes an image. */
@@ -157,7 +206,7 @@ export class Follow implements SyncWork {
     const [repo = ""] = documentName.split(" ");
     const from = isRepositoryName(repo) ? upstreamOf(this.#deps.policy.current().upstreams, repo) : undefined;
     if (from === undefined) return;
-    for (const follower of this.#running.get(keyOf(from.rule))?.followers ?? []) {
+    for (const follower of this.#running.get(this.#keyOf(from.rule))?.followers ?? []) {
       follower.repositoryNamed(from.remote)?.compareIn(0);
     }
   }
@@ -176,10 +225,8 @@ export class Follow implements SyncWork {
   }
 
   #reconcileFollowers(stopping: AbortSignal): void {
-    const own = this.#deps.policy
-      .current()
-      .upstreams.filter((one) => one.follow.length > 0 && this.#owner.mayOwnPartOf(one));
-    const wanted = new Map(own.map((upstream) => [keyOf(upstream), upstream]));
+    const own = this.#owner.partlyOwned([...this.#capacity().byUpstream.keys()]);
+    const wanted = new Map(own.map((upstream) => [this.#keyOf(upstream), upstream]));
     for (const [key, { stop }] of this.#running) {
       if (wanted.has(key)) continue;
       stop.abort(new Error("this node no longer follows the upstream"));
@@ -201,10 +248,8 @@ export class Follow implements SyncWork {
     const onChanged = (): void => {
       this.#listeners.notify();
     };
-    return upstream.follow.map((rule) => new Follower(this.#deps, { upstream, rule }, { owns, signal, onChanged }));
+    const takeTurn = async (): Promise<void> => await this.#turns.run(async () => await this.#deps.timers.yieldIfDue());
+    const running = this.#capacity().byUpstream.get(upstream) ?? [];
+    return running.map((followed) => new Follower(this.#deps, followed, { owns, takeTurn, signal, onChanged }));
   }
-}
-
-function keyOf(upstream: UpstreamRule): string {
-  return `${upstream.number} ${fingerprintOf([upstream]).hash}`;
 }

@@ -8,7 +8,7 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { namesIn } from "../../../shared/policy/sections/follow.ts";
+import type { Followed } from "../../../shared/policy/follow-capacity.ts";
 import { isHub } from "../../../shared/policy/sections/upstreams.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
@@ -17,14 +17,7 @@ import type { UpstreamChange } from "../../ports/meridian-api.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { ImageCopier } from "./image-copier.ts";
 import { JobQueue } from "./job-queue.ts";
-import {
-  describeRule,
-  type Followed,
-  type FollowedRepository,
-  listedNames,
-  repositoriesOf,
-  repositoryFor,
-} from "./listing.ts";
+import { describeRule, type FollowedRepository, listedNames, repositoriesOf, repositoryFor } from "./listing.ts";
 import { type Problem, ProblemLog } from "./problems.ts";
 import { RepositoryFollower, type RuleContext, retryPauseMs } from "./repository-follower.ts";
 
@@ -34,7 +27,9 @@ const EVENT_CONCURRENCY = 8;
 export type FollowerDeps = RuleContext["deps"] &
   Pick<Ports, "telemetry"> & { readonly hubUpstreams: Pick<HubUpstreams, "refresh"> };
 
-type FollowerOptions = Pick<RuleContext, "signal" | "onChanged"> & { readonly owns: (repo: RepositoryName) => boolean };
+type FollowerOptions = Pick<RuleContext, "signal" | "onChanged" | "takeTurn"> & {
+  readonly owns: (repo: RepositoryName) => boolean;
+};
 
 export class Follower {
   readonly repositories = new Map<RepositoryName, RepositoryFollower>();
@@ -56,13 +51,14 @@ export class Follower {
   #syncedAtMs: number | undefined;
   #emptySinceMs: number | undefined;
 
-  constructor(deps: FollowerDeps, followed: Followed, { owns, signal, onChanged }: FollowerOptions) {
+  constructor(deps: FollowerDeps, followed: Followed, { owns, takeTurn, signal, onChanged }: FollowerOptions) {
     this.#deps = deps;
     this.#followed = followed;
     this.#owns = owns;
     this.#context = {
       deps,
       signal,
+      takeTurn,
       rule: followed.rule,
       copier: new ImageCopier(deps),
       queue: new JobQueue(deps.workers, signal, isHub(followed.upstream)),
@@ -169,7 +165,8 @@ export class Follower {
 
   async #runRound(trigger: "round" | "forced"): Promise<void> {
     const { clock, hubUpstreams } = this.#deps;
-    const { signal, rule } = this.#context;
+    const { signal, rule, takeTurn } = this.#context;
+    await takeTurn();
     const listed = await this.#listRepositories();
     // If the catalog fails, local repositories are still compared, but once per period and not on every retry.
     if (listed === undefined && trigger === "round" && clock.monotonicMs() - this.#lastRoundAtMs < rule.everyMs) {
@@ -177,6 +174,7 @@ export class Follower {
     }
     this.#lastRoundAtMs = clock.monotonicMs();
     const all = listed ?? (await repositoriesOf(this.#deps, this.#followed, []).catch(() => []));
+    await takeTurn();
     const owned = all
       .filter(({ repo }) => trigger === "forced" || this.#owns(repo))
       .map((from) => this.#repositoryOf(from));
@@ -201,7 +199,7 @@ export class Follower {
         this.#followed,
         await listedNames(this.#deps, this.#followed, signal),
       );
-      if (all.length === 0 && namesIn(rule.match.pattern) === undefined) {
+      if (all.length === 0 && rule.names() === undefined) {
         const advice = "check `match`, the credentials in upstreamAuthFile, and their permissions";
         throw new UpstreamError("missing", `it lists no repository that matches ${rule.match.pattern}: ${advice}`);
       }

@@ -5,15 +5,9 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
-import { type FollowRule, namesIn } from "../../../shared/policy/sections/follow.ts";
-import {
-  cachedAs,
-  isHub,
-  type UpstreamRepository,
-  type UpstreamRule,
-  upstreamOf,
-} from "../../../shared/policy/sections/upstreams.ts";
+import type { Followed } from "../../../shared/policy/follow-capacity.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { cachedAs, isHub, type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { unlessAborted, withTimeout } from "../../cluster/runtime/deadline.ts";
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
@@ -32,7 +26,6 @@ export type ListingDeps = {
   readonly timers: Timers;
 };
 
-export type Followed = { readonly upstream: UpstreamRule; readonly rule: FollowRule };
 export type FollowedRepository = UpstreamRepository & { readonly isFollowing: true };
 
 export type Listing = {
@@ -49,10 +42,6 @@ export type Listing = {
   /** Local tags, read before the upstream's list, so that a tag added meanwhile is not pruned. */
   readonly localTags: readonly Tag[];
 };
-
-export function followedIn({ upstreams }: Policy): readonly Followed[] {
-  return upstreams.flatMap((upstream) => upstream.follow.map((rule) => ({ upstream, rule })));
-}
 
 export function describeRule({ upstream, rule }: Followed): SyncRule {
   // An edge's rule comes from its configuration file, so it has no position in the policy.
@@ -87,7 +76,7 @@ export async function listedNames(
     "`match` can have a wildcard only with a catalogue, so name the repositories, as in {team/app,team/web}";
   try {
     const list = async (limit: AbortSignal) => await deps.upstreamAccess.catalog(upstream, limit);
-    const names = namesIn(rule.match.pattern) ?? (await withUpstreamTimeout(deps, list, signal));
+    const names = rule.names() ?? (await withUpstreamTimeout(deps, list, signal));
     if (names !== undefined) return names;
   } catch (cause) {
     if (cause instanceof UpstreamError && cause.kind === "invalid") {

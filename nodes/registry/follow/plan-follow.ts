@@ -3,14 +3,13 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import { type Followed, followCapacity } from "../../../shared/policy/follow-capacity.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import {
   describeRule,
   digestAtUpstream,
-  type Followed,
   type FollowedRepository,
-  followedIn,
   listedNames,
   listTags,
   repositoriesOf,
@@ -20,17 +19,23 @@ import { absentTags, expectDeleted, expectNoneLost, type PruneScope, type StaleD
 
 /** How long a plan may query the upstream, because `policy plan` waits for it. */
 const DEADLINE_MS = 10_000;
+const RULE_CONCURRENCY = 64;
 const CONCURRENCY = 4;
 const EXAMPLES_MAX = 5;
 
 /** Dry run: reports what a policy's follow rules would copy and prune, using only listings and HEAD requests. */
 export async function planFollow(deps: StaleDeps, draft: Policy, signal: AbortSignal): Promise<FollowPlanJson[]> {
-  const rules = followedIn(draft);
+  const rules = followCapacity(draft.upstreams).running;
   if (rules.length === 0) return [];
   const upstreamAccess = deps.upstreamAccess.forDraft(draft);
   const draftDeps = { ...deps, upstreamAccess, policy: { current: () => draft } };
-  const planAll = async (deadline: AbortSignal): Promise<FollowPlanJson[]> =>
-    await Promise.all(rules.map(async (followed) => await planRule(draftDeps, followed, deadline)));
+  const planAll = async (deadline: AbortSignal): Promise<FollowPlanJson[]> => {
+    const plans: FollowPlanJson[] = [];
+    await forEachConcurrently(rules.entries(), RULE_CONCURRENCY, async ([at, followed]) => {
+      plans[at] = await planRule(draftDeps, followed, deadline);
+    });
+    return plans;
+  };
   return await withTimeout(deps.timers, DEADLINE_MS, planAll, signal);
 }
 
@@ -40,6 +45,8 @@ async function planRule(deps: StaleDeps, followed: Followed, signal: AbortSignal
   const plan: FollowPlanJson = { rule, match, remote, ...zeroCounts, copies: [], prunes: [] };
   const attempt = async (subject: string, work: () => Promise<void>): Promise<void> => {
     try {
+      await deps.timers.yieldIfDue();
+      signal.throwIfAborted();
       await work();
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;

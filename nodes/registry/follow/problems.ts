@@ -3,10 +3,11 @@ import type { SyncRule } from "../../../shared/api/sync.ts";
 import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import type { Followed } from "../../../shared/policy/follow-capacity.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
-import { describeRule, type Followed, followsUntagged } from "./listing.ts";
+import { describeRule, followsUntagged } from "./listing.ts";
 
 const MESSAGE_LENGTH_MAX = 500;
 const UNTAGGED_ADVICE = '; this edge keeps the untagged images of its hub: delete them there, or set follow.tags: "*"';

@@ -9,7 +9,7 @@ import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
-import { type FollowRule, namesIn } from "../../../shared/policy/sections/follow.ts";
+import type { FollowRule } from "../../../shared/policy/sections/follow.ts";
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import { RETRY_PAUSE_MS_MAX } from "../../cluster/runtime/worker.ts";
 import { Comparison } from "./comparison.ts";
@@ -44,6 +44,8 @@ export type RuleContext = Omit<ImageContext, "onJobEnded"> & {
   readonly rule: FollowRule;
   readonly counts: { pruned: number };
   readonly signal: AbortSignal;
+  /** Awaited before each round and comparison, so that thousands which are due together do not block the event loop. */
+  readonly takeTurn: () => Promise<void>;
   readonly mayPrune: () => boolean;
   /** Whether the upstream's events are being read. */
   readonly isListening: () => boolean;
@@ -145,6 +147,7 @@ export class RepositoryFollower {
   /** Compares the repository with the upstream and queues copy jobs, without waiting for them. */
   async compare(occasion: Assignment["occasion"]): Promise<void> {
     await this.#compareMutex.run(async () => {
+      await this.#context.takeTurn();
       const mode = comparisonMode(this.#state, occasion);
       this.#advance({ kind: "comparison-began" });
       this.dueMs = Number.POSITIVE_INFINITY;
@@ -200,7 +203,7 @@ export class RepositoryFollower {
       const evidence = { hasVersions: versions !== undefined, tagProblems: [...tagProblems.values()] };
       this.#advance({ kind: "listed", scope: { ...scope, absent }, ...evidence });
     }
-    if (!exists && localTags.length === 0 && namesIn(rule.match.pattern) !== undefined) {
+    if (!exists && localTags.length === 0 && rule.names() !== undefined) {
       throw new UpstreamError("missing", `it has no repository ${from.remote}`);
     }
   }

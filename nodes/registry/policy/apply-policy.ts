@@ -11,8 +11,8 @@ import { forgetWarnings } from "../../../shared/policy/forget-checks.ts";
 import { limitWarnings } from "../../../shared/policy/limit-checks.ts";
 import { expectPolicyKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
 import { policyWarnings } from "../../../shared/policy/policy-warnings.ts";
-import { readPolicy } from "../../../shared/policy/read-policy.ts";
-import { regionWarnings } from "../../../shared/policy/region-checks.ts";
+import { readPolicyInSteps } from "../../../shared/policy/read-policy.ts";
+import { type PolicyContext, regionWarnings } from "../../../shared/policy/region-checks.ts";
 import { removedProtections } from "../../../shared/policy/removed-protections.ts";
 import {
   historyName,
@@ -24,7 +24,7 @@ import {
   type StoredPolicy,
 } from "../../../shared/policy/stored-policy.ts";
 import { type Diagnostic, formatDiagnostic, type Problem } from "../../../shared/yaml/problem.ts";
-import type { YamlDocument } from "../../../shared/yaml/read-yaml.ts";
+import type { YamlDocument, YamlResult } from "../../../shared/yaml/read-yaml.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import { outdatedMembers } from "../../cluster/membership/outdated-members.ts";
@@ -87,9 +87,9 @@ export class ApplyPolicy {
   async validate(text: string): Promise<YamlDocument<Policy>> {
     const current = this.#deps.policy.current();
     const context = { formerRegions: this.formerRegions(), inForce: current.isUnknown ? undefined : current };
-    let parsed = readPolicy(text, this.regions(), context);
+    let parsed = await this.#read(text, context);
     if (parsed.kind === "invalid" && (await this.#isInHistory(decodeText(text)))) {
-      parsed = readPolicy(text, this.regions(), { ...context, isStored: true });
+      parsed = await this.#read(text, { ...context, isStored: true });
     }
     if (parsed.kind === "invalid") throw invalidPolicy({ mistakes: parsed.mistakes });
     const problems = await newRootProblems(parsed.value, current);
@@ -220,6 +220,15 @@ export class ApplyPolicy {
     const hint = "meridian repos lists them; meridian copy and meridian rm --all move one";
     if (problems.length > 0) throw invalidPolicy({ mistakes: problems.map(parsed.locate), hint });
     return parsed;
+  }
+
+  async #read(text: string, context: PolicyContext): Promise<YamlResult<Policy>> {
+    const steps = readPolicyInSteps(text, this.regions(), context);
+    for (;;) {
+      await this.#deps.timers.yieldIfDue();
+      const step = steps.next();
+      if (step.done === true) return step.value;
+    }
   }
 
   async #isInHistory(text: string): Promise<boolean> {

@@ -4,12 +4,14 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { QuotaRule } from "../../../shared/policy/sections/quotas.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
 import type { Quotas } from "./quotas.ts";
 
 const PAGE_REPOSITORIES = 1_000;
 
-type ListQuotasDeps = {
+type ListQuotasDeps = Pick<Ports, "timers"> & {
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "usage">;
   readonly lists: Lists;
@@ -29,7 +31,7 @@ export async function listQuotas(
   const policy = deps.policy.current();
   expectPolicyKnown(policy);
   const visible =
-    repo === undefined ? await findVisibleRules(deps, caller, policy.quotas) : rulesOf(caller, policy.quotas, [repo]);
+    repo === undefined ? await findVisibleRules(deps, caller, policy.quotas) : rulesOf(caller, policy.quotas, repo);
   if (visible.size === 0) return [];
   const usage = await deps.quotas.usage(policy, signal);
   return policy.quotas.flatMap((rule, index) => (visible.has(rule) ? (usage[index] ?? []) : []));
@@ -45,13 +47,15 @@ async function findVisibleRules(
   while (found.size < rules.length) {
     const repos = await deps.lists.repositories({ after, limit: PAGE_REPOSITORIES });
     if (repos.length === 0) break;
-    for (const rule of rulesOf(caller, rules, repos)) found.add(rule);
+    await forEachYielding(deps.timers, repos, (repo) => {
+      for (const rule of rulesOf(caller, rules, repo)) found.add(rule);
+    });
     after = repos.at(-1);
   }
   return found;
 }
 
-function rulesOf(caller: Caller, rules: readonly QuotaRule[], repos: readonly RepositoryName[]): Set<QuotaRule> {
-  const visible = repos.filter((repo) => caller.may("push", repo) || caller.may("view", repo));
-  return new Set(visible.flatMap((repo) => firstMatch(rules, repo) ?? []));
+function rulesOf(caller: Caller, rules: readonly QuotaRule[], repo: RepositoryName): ReadonlySet<QuotaRule> {
+  const rule = caller.may("push", repo) || caller.may("view", repo) ? firstMatch(rules, repo) : undefined;
+  return new Set(rule && [rule]);
 }

@@ -6,9 +6,9 @@
  */
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { sha256 } from "../../../shared/encoding/sha256.ts";
-import { mayOverlap } from "../../../shared/glob/compare.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { analyze } from "../../../shared/policy/analysis.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { QuotaRule } from "../../../shared/policy/sections/quotas.ts";
@@ -47,6 +47,7 @@ export class QuotaTotals {
   readonly #store: LedgerStore;
   readonly #subscription: Subscription;
   readonly #inlineSweep = new Mutex();
+  readonly #scopeHashes = new WeakMap<readonly QuotaRule[], readonly string[]>();
   #inlinePages = 0;
   #cached:
     | { readonly rules: readonly QuotaRule[]; readonly epoch: string; readonly quotas: readonly Quota[] }
@@ -188,12 +189,24 @@ export class QuotaTotals {
     return this.#store.create(scope);
   }
 
-  /** Identifies a rule's set of repositories: those that it matches and no earlier rule does. */
-  #scopeOf(rules: readonly QuotaRule[], { number, match }: QuotaRule): string {
-    const earlier = rules.slice(0, number - 1).filter((other) => mayOverlap(other.match, match));
-    const globs = [match.pattern, ...earlier.map((other) => other.match.pattern).toSorted()];
-    return `${this.#subscription.cursor.epoch} ${sha256(Buffer.from(JSON.stringify([COUNTING_VERSION, ...globs]))).toString("base64url")}`;
+  #scopeOf(rules: readonly QuotaRule[], { number }: QuotaRule): string {
+    return `${this.#subscription.cursor.epoch} ${this.#scopeHashes.getOrInsertComputed(rules, hashScopes)[number - 1]}`;
   }
+}
+
+/** Identifies each rule's set of repositories: those that it matches and no earlier rule does. */
+function hashScopes(rules: readonly QuotaRule[]): readonly string[] {
+  const { found: overlapping } = analyze((analysis) =>
+    rules
+      .values()
+      .map(({ match }, at) => rules.slice(0, at).filter((other) => analysis.mayOverlap(other.match, match))),
+  );
+  return rules.map(({ match }, at) => {
+    // All earlier rules identify the set too, but then more edits cause a recount.
+    const earlier = overlapping[at] ?? rules.slice(0, at);
+    const globs = [match.pattern, ...earlier.map((other) => other.match.pattern).toSorted()];
+    return sha256(Buffer.from(JSON.stringify([COUNTING_VERSION, ...globs]))).toString("base64url");
+  });
 }
 
 /** Returns the blobs that the repositories of each ledger have gained. */

@@ -176,7 +176,8 @@ export class Quotas {
           return quota.ledger.isBuilt && !isBehind ? used : { ...used, isCounting: true };
         },
       );
-      const isCovered = (repo: RepositoryName): boolean => firstMatch(quotas, repo) === rule;
+      const isCovered = (repo: RepositoryName): boolean =>
+        rule.match.matches(repo) && firstMatch(quotas, repo) === rule;
       const used = ledgerUsage ?? { usedBytes: await countBytes(this.#deps.metadata.bulkReads, isCovered, signal) };
       usage.push({ rule: ruleJson(rule), ...used, limitBytes: rule.limitBytes });
     }

@@ -11,6 +11,7 @@ import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { formatRule, IMAGE_SECTIONS, parseRule, type Rule, ruleJson } from "../../../shared/policy/rule.ts";
 import { expiringUpstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
@@ -81,6 +82,7 @@ async function countRepositories(
     const page = await deps.metadata.lists.repositories({ after: names.at(-1), limit: PAGE_SIZE });
     names.push(...page);
     await forEachConcurrently(page, CONCURRENCY, async (repo) => {
+      await deps.timers.yieldIfDue();
       const isCache = expiringUpstreamOf(policy.upstreams, repo) !== undefined;
       const byTag = [...sections].flatMap(([section, rules]) =>
         section === "retention" && isCache ? [] : countRepository(rules, repo),
@@ -102,7 +104,9 @@ async function countTags(deps: Deps, repo: RepositoryName, tallies: readonly Tal
     }
     page = await deps.metadata.lists.tags(repo, { after: page.at(-1), limit: PAGE_SIZE });
     scan.onRead?.("rows", page.length);
-    for (const tag of page) for (const tally of countTag(tallies, tag)) covering.add(tally);
+    await forEachYielding(deps.timers, page, (tag) => {
+      for (const tally of countTag(tallies, tag)) covering.add(tally);
+    });
   } while (page.length === PAGE_SIZE);
   for (const tally of covering) tally.repositories += 1;
 }

@@ -13,6 +13,8 @@ import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import { DEFAULT_RULE, modeInRule, type ReplicationRule } from "../../../shared/policy/sections/replication.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { DemandRecords } from "../../cluster/demand/demand-records.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
+import type { Ports } from "../../ports/ports.ts";
 import { hasLayerReads, type Payoff, wouldHavePaid } from "../../protocol/copy-payoff.ts";
 import { UNPULLED_COPIES_MAX } from "../../protocol/demand.ts";
 import { targetsByRules } from "../../protocol/image-targets.ts";
@@ -35,7 +37,7 @@ type Advice = TrafficJson["advice"][number];
 type Finding = { readonly bytes: number; readonly advice: Advice };
 type Row = Usage & { readonly repo: RepositoryName; readonly region: Region };
 
-type Context = {
+type Context = Pick<Ports, "timers"> & {
   readonly policy: Policy;
   readonly ring: Ring;
   readonly view: Store;
@@ -101,10 +103,14 @@ async function findUnused(context: Context, rows: readonly Row[]): Promise<reado
   for (const region of context.ring.regions) {
     const inRegion = byRegion.get(region) ?? [];
     if (!inRegion.some(hasOldUnusedCopy) || (await isStandby(context, inRegion))) continue;
+    const rowsByRule = new Map<ReplicationRule, Row[]>();
+    await forEachYielding(context.timers, inRegion, (row) => {
+      for (const rule of possibleRules(policy, row.repo)) rowsByRule.getOrInsert(rule, []).push(row);
+    });
     for (const rule of policy.replication.filter((one) => modeInRule(one, region) === "eager")) {
-      const covered = inRegion
-        .filter(({ repo }) => rule.match.matches(repo) && possibleRules(policy, repo).includes(rule))
-        .toSorted((left, right) => right.counts.inAdvanceBytes - left.counts.inAdvanceBytes);
+      const covered = (rowsByRule.get(rule) ?? []).toSorted(
+        (left, right) => right.counts.inAdvanceBytes - left.counts.inAdvanceBytes,
+      );
       const largest = covered.find((row) => hasOldUnusedCopy(row) && rulesWith(policy, row, "eager").includes(rule));
       if (largest === undefined || !covered.every(isIdle)) continue;
 

@@ -91,6 +91,7 @@ export async function describeTraffic(
     isViewer,
     demand: deps.demand,
     isComplete: isViewer && repo === undefined,
+    timers: deps.timers,
     signal,
   };
   // Without a member's counts, a region that pulls could look unused.

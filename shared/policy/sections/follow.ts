@@ -1,7 +1,7 @@
 /** The `follow` rules of an upstream: what is copied from it before anybody pulls. See docs/reference/edges.md. */
 
 import { type Static, Type } from "typebox";
-import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
+import { compileGlob, type Glob, repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
 import { expandBraces } from "../../glob/syntax.ts";
 import type { Platform } from "../../oci/descriptor.ts";
 import { splitPlatform } from "../../oci/platform-match.ts";
@@ -11,6 +11,9 @@ import { platformsField } from "../platforms-field.ts";
 import { parseRule, type Rule } from "../rule.ts";
 
 const DEFAULT_EVERY = "15m";
+const LIBRARY = "library/";
+/** A list of names is written out if that makes it at most so many times longer. Nested lists multiply. */
+const LIST_GROWTH_MAX = 8;
 
 export const FOLLOW_RULE = closedObject({
   match: repositoryGlobField(),
@@ -25,6 +28,8 @@ export const FOLLOW_RULE = closedObject({
 
 /** `match` applies to the repository name at the upstream. */
 export type FollowRule = Rule & {
+  /** The names that `match` lists; `undefined` if it has wildcards, and so needs the upstream's catalog. */
+  readonly names: () => readonly RepositoryName[] | undefined;
   /** `undefined` for all. */
   readonly platforms: readonly Platform[] | undefined;
   readonly newest: number | undefined;
@@ -33,9 +38,10 @@ export type FollowRule = Rule & {
 };
 
 export function parseFollowRule(rule: Static<typeof FOLLOW_RULE>, index: number, isOfDockerHub = false): FollowRule {
-  const match = isOfDockerHub ? withLibrary(rule.match) : rule.match;
   return {
-    ...parseRule({ ...rule, match }, index),
+    ...parseRule(rule, index),
+    ...(isOfDockerHub && { match: atDockerHub(rule.match) }),
+    names: () => namesIn(rule.match, isOfDockerHub),
     platforms: rule.platforms?.map(splitPlatform),
     newest: rule.newest,
     everyMs: millisecondsOf(rule.every ?? DEFAULT_EVERY),
@@ -43,15 +49,29 @@ export function parseFollowRule(rule: Static<typeof FOLLOW_RULE>, index: number,
   };
 }
 
-/** Expands a glob into literal names; `undefined` if it has wildcards, and so needs the upstream's catalog. */
-export function namesIn(pattern: string): readonly RepositoryName[] | undefined {
-  const alternatives = expandBraces(pattern);
-  return alternatives?.every(isRepositoryName) === true ? [...new Set(alternatives)] : undefined;
+function namesIn(pattern: string, isOfDockerHub: boolean): readonly RepositoryName[] | undefined {
+  const names = expandBraces(pattern);
+  if (names?.every(isRepositoryName) !== true) return undefined;
+  const qualified = names.map((name) => (isOfDockerHub && !name.includes("/") ? `${LIBRARY}${name}` : name));
+  return [...new Set(qualified)].filter(isRepositoryName);
 }
 
 /** Adds Docker Hub's implicit `library/` to single-component names. Globs with wildcards are unchanged. */
-function withLibrary(match: string): string {
-  const names = namesIn(match)?.map((name) => (name.includes("/") ? name : `library/${name}`));
-  if (names === undefined) return match;
-  return names.length === 1 ? names.join("") : `{${names.join(",")}}`;
+function atDockerHub(pattern: string): Glob {
+  const written = compileGlob(pattern);
+  const alternatives = /[*?[!]/.test(pattern) ? undefined : expandBraces(pattern);
+  if (alternatives === undefined) return written;
+  const length = alternatives.reduce((sum, name) => sum + LIBRARY.length + name.length, 0);
+  if (length <= LIST_GROWTH_MAX * (LIBRARY.length + pattern.length)) {
+    const names = namesIn(pattern, true) ?? [];
+    if (names.length === 0) return written;
+    return compileGlob(names.length === 1 ? names.join("") : `{${names.join(",")}}`);
+  }
+  const isOfficial = (name: string): boolean => name.startsWith(LIBRARY) && !name.includes("/", LIBRARY.length);
+  return {
+    pattern: `{${LIBRARY},}${pattern}`,
+    matches: (name) =>
+      name.includes("/") &&
+      (written.matches(name) || (isOfficial(name) && written.matches(name.slice(LIBRARY.length)))),
+  };
 }

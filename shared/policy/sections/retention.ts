@@ -50,7 +50,7 @@ export function parseRetentionRule(rule: Static<typeof RETENTION_RULE>, index: n
     images: keepImages,
     last: keepLast ?? 0,
     forMs: keepFor === undefined ? undefined : millisecondsOf(keepFor),
-    tags: (keepTags ?? []).map(compileGlob),
+    tags: [...new Set(keepTags)].map(compileGlob),
   };
   return {
     ...parseRule(rule, index),

@@ -2,7 +2,7 @@
 import { type Static, Type } from "typebox";
 import { SEVERITIES, type Severity } from "../../api/scans.ts";
 import { repositoryGlobField } from "../../glob/glob.ts";
-import { parseSigners, SIGNER, type Signers } from "../../security/signers.ts";
+import { type ParsedSigners, parseSigners, SIGNER, type Signers } from "../../security/signers.ts";
 import type { TrustedRoot } from "../../security/trusted-root.ts";
 import { DAY_MS } from "../../units.ts";
 import { checkedString, closedObject } from "../../yaml/fields.ts";
@@ -48,7 +48,8 @@ export type SecurityRule = Rule & {
   readonly blocksUnsupported: boolean;
   /** A pusher can make a layer unreadable for the scanner, which must not bypass `unscanned`. */
   readonly blocksPartlyRead: boolean;
-  readonly exceptions: readonly { readonly id: string; readonly lastDay: number }[];
+  /** The last day on which each vulnerability is ignored, by its ID in upper case. */
+  readonly exceptions: ReadonlyMap<string, number>;
   /** `undefined` if no signature is required. */
   readonly signers: Signers | undefined;
 };
@@ -57,6 +58,7 @@ export function parseSecurityRule(
   rule: Static<typeof SECURITY_RULE>,
   index: number,
   trustedRoot: TrustedRoot | undefined,
+  parsedSigners: ParsedSigners,
 ): SecurityRule {
   return {
     ...parseRule(rule, index),
@@ -66,12 +68,18 @@ export function parseSecurityRule(
     awaitsFirstScan: rule.unscanned === undefined && (rule.blockSeverity !== undefined || rule.unsupported === "block"),
     blocksUnsupported: rule.unsupported === "block",
     blocksPartlyRead: (rule.unsupported ?? rule.unscanned) === "block",
-    exceptions: (rule.ignore ?? []).map(({ id, until }) => ({
-      id: id.toUpperCase(),
-      lastDay: until === undefined ? Number.POSITIVE_INFINITY : dayOf(Date.parse(until)),
-    })),
-    signers: rule.signedBy && parseSigners(rule.signedBy, trustedRoot),
+    exceptions: parseExceptions(rule.ignore ?? []),
+    signers: rule.signedBy && parseSigners(rule.signedBy, trustedRoot, parsedSigners),
   };
+}
+
+function parseExceptions(written: readonly Static<typeof EXCEPTION>[]): ReadonlyMap<string, number> {
+  const lastDays = new Map<string, number>();
+  for (const { id, until } of written) {
+    const lastDay = until === undefined ? Infinity : dayOf(Date.parse(until));
+    lastDays.set(id.toUpperCase(), Math.max(lastDay, lastDays.get(id.toUpperCase()) ?? lastDay));
+  }
+  return lastDays;
 }
 
 /** Returns the days since the epoch, in UTC. */
@@ -80,7 +88,7 @@ export function dayOf(wallMs: number): number {
 }
 
 export function isIgnored({ exceptions }: SecurityRule, vulnerability: string, day: number): boolean {
-  return exceptions.some(({ id, lastDay }) => id === vulnerability.toUpperCase() && day <= lastDay);
+  return day <= (exceptions.get(vulnerability.toUpperCase()) ?? -Infinity);
 }
 
 /** Marks the findings for which all of a repository's rules have an exception. */

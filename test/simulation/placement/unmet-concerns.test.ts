@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { parseRegion } from "../../../shared/cluster/identity.ts";
 import { alertSentence } from "../../../shared/status/alert.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, push, THREE } from "./placing.ts";
@@ -97,4 +98,29 @@ test("the gauge stays after the region's eviction, and ends when the write conce
 
   await cluster.apply({ replication: [{ match: "app" }] });
   expect(failingAt(eu)).toEqual({ gauges: [], rules: [] });
+});
+
+test("a policy that is too large to check is said to be, and a region that it may need cannot leave", async () => {
+  const cluster = await SimCluster.start(THREE);
+  const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
+  const replication = Array.from({ length: 200 }, (_, at) =>
+    at % 2 === 0
+      ? { match: `${"*a".repeat(120)}${at}`, regions: { us: "never" } as const }
+      : { match: `${"a".repeat(250)}${at}b`, writeConcern: TWO },
+  );
+  await cluster.apply({ replication });
+  const { policyAlerts, policy } = eu.node.operations;
+
+  expect(policyAlerts.failingWriteConcerns(false).map(({ kind }) => kind)).toContain("policy-too-large");
+  expect(policyAlerts.failingPushes(policy.current())).toContainEqual({
+    section: "replication",
+    message: "replication is too large to check completely for pushes that fail while members are missing",
+  });
+  expect(policyAlerts.failingWithout(parseRegion("ap"))).toMatchObject([{ rule: "replication" }]);
+  await expect(
+    ap.run(async ({ changeMember }) => await changeMember.run(ap.name, "leave", SIGNAL)),
+  ).rejects.toMatchObject({
+    status: 409,
+    message: expect.stringContaining("too large to check completely"),
+  });
 });

@@ -56,7 +56,7 @@ const BASIC = [
 const NOT_BASIC = [
   "**/*.soak",
   "contract/{disk,journal-files,row-store}",
-  "property/metadata-convergence",
+  "property/{metadata-convergence,policy-work}",
   "storage/kv/journal-crashes",
   "storage/uploads/upload-interleavings",
   "unit/http/response/body-writer",

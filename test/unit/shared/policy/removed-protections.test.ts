@@ -152,11 +152,14 @@ test("settling a conflict takes away what only the loser protected", () => {
   );
 });
 
-test("a changed section that is too large to compare is listed as a whole, and an unchanged one is not", () => {
-  const rules = Array.from({ length: 500 }, (_, index) => `{match: teams/number-${index}/**}`);
+test.each([
+  ["teams/number-", "rule 1 (teams/number-0/**): its tags can be moved and deleted"],
+  ["*a".repeat(90), "has too many rules to compare: any of its protections may be gone"],
+])("a change of 500 rules is compared, or listed as a whole, and an unchanged section is not (%#)", (start, lost) => {
+  const rules = Array.from({ length: 500 }, (_, at) => `{match: '${at % 2 === 0 ? start : "a".repeat(60)}${at}/**'}`);
   const [all, fewer] = [policyOf("immutable", rules.join()), policyOf("immutable", rules.slice(1).join())];
 
-  expect(removed(all, fewer)).toBe("has too many rules to compare: any of its protections may be gone");
+  expect(removed(all, fewer)).toBe(lost);
   expect(removed(all, policyOf("immutable", rules.join()))).toBe("");
 });
 

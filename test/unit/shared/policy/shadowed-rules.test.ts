@@ -13,7 +13,12 @@ test.each([
   ["retention", "{match: a/**}, {match: b/**}, {match: '{a,b}/*'}", "meets rule 1 or 2 first"],
   ["retention", "{match: a, tags: '*'}, {match: a, tags: '!v*'}", "rule 2"],
   ["retention", "{match: a, tags: '*'}, {match: a, untagged: 1d}", undefined],
+  ["retention", "{match: a, tags: '!latest'}, {match: a, tags: 'v*'}", "meets rule 1 first"],
+  ["retention", "{match: a, tags: '!latest'}, {match: a, tags: 'l*'}", undefined],
+  ["retention", "{match: a, tags: '!v*'}, {match: a, tags: 'v*'}, {match: a, tags: '*-rc'}", "meets rule 1 or 2 first"],
   ["immutable", "{match: a, tags: '{v*,r*}'}, {match: a, tags: 'v1.*'}", "rule 2"],
+  ["immutable", "{match: a/**, expirable: true}, {match: a/b}", undefined],
+  ["immutable", "{match: a/**}, {match: a/b, expirable: true}", "meets rule 1 first"],
   ["replication", "{match: '**'}, {match: a, regions: {us: never}}", undefined],
   ["replication", "{match: '**'}, {match: a, regions: {us: never, eu: eager}}", "except for its `never`"],
   ["bandwidth", [link("*", "20:00-08:00"), link("us", "08:00-12:00"), link("us", "23:00-12:00")].join(), "rule 1 or 2"],
@@ -58,7 +63,7 @@ test.each([
   ["team", []],
   ["*a".repeat(90), [{ message: expect.stringContaining("too large to check") }]],
 ])("500 rules are checked, or said not to be (%#)", (prefix, warnings) => {
-  const retention = Array.from({ length: 500 }, (_, at) => ({ match: `${prefix}-${at}/**` }));
+  const retention = Array.from({ length: 500 }, (_, at) => ({ match: `${prefix}-${at}/*` }));
 
   expect(shadowedRules(parsePolicy({ retention }))).toMatchObject(warnings);
 });

@@ -1,10 +1,11 @@
 import { expect, test } from "vitest";
 import { mirroredUpstreams } from "../../../../nodes/cli/config/upstream-mirrors.ts";
+import { followCapacity } from "../../../../shared/policy/follow-capacity.ts";
 import { mergeConflicting, parsePolicy } from "../../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { removedProtections } from "../../../../shared/policy/removed-protections.ts";
 import { upstreamJson } from "../../../../shared/policy/sections/upstreams.ts";
-import { upstreamLosses, upstreamWarnings } from "../../../../shared/policy/upstream-checks.ts";
+import { upstreamWarnings } from "../../../../shared/policy/upstream-checks.ts";
 import { upstreamForHost } from "../../../../shared/policy/upstream-names.ts";
 
 const url = "https://hub.test";
@@ -119,9 +120,34 @@ test("a plan points out a follow rule that can match nothing, and one that begin
   const before = parsePolicy({ upstreams: [{ ...hub, allow: "app" }] });
   const after = parsePolicy({ upstreams: [{ ...hub, allow: "app", follow }] });
 
-  expect([...upstreamWarnings(after), ...upstreamLosses(before, after)].map(({ message }) => message)).toEqual([
+  expect([...upstreamWarnings(after), ...removedProtections(before, after, [])].map(({ message }) => message)).toEqual([
     "upstream hub/a: follow hub/a/app is matched against names without the prefix",
     "upstream hub/a: follow web copies nothing, because it is outside allow",
     "upstream hub/a: app:v* is deleted here when the upstream deletes it",
   ]);
+});
+
+test.each([
+  ["{nginx,bitnami/redis}", "{library/nginx,bitnami/redis}"],
+  [`{,team/}${"{a,b}".repeat(7)}`, `{library/,}{,team/}${"{a,b}".repeat(7)}`],
+])("a follow rule for %s at Docker Hub matches the names that it lists, and no others", (match, pattern) => {
+  const { upstreams } = parsePolicy({ upstreams: [{ ...hub, prefix: "docker.io", follow: [{ match }] }] });
+  const [rule] = upstreams.flatMap(({ follow }) => follow);
+  const names = rule?.names() ?? [];
+  const others = names.map((name) => (name.startsWith("library/") ? name.slice("library/".length) : `library/${name}`));
+
+  expect(rule?.match.pattern).toBe(pattern);
+  expect(names.length).toBeGreaterThan(1);
+  expect([...names, ...others].filter((name) => rule?.match.matches(name) === true)).toEqual(names);
+});
+
+test.each([
+  [195, []],
+  [196, [expect.stringMatching(/^upstream hub\/a: follow rule 196 .* are not run, because they exceed/)]],
+])("of %i follow rules that list 256 repositories each, a plan names the first that is not run", (length, warnings) => {
+  const follow = Array.from({ length }, (_, at) => ({ match: `${"{a,b}".repeat(8)}${at}` }));
+  const policy = parsePolicy({ upstreams: [{ ...hub, allow: "**", follow }] });
+
+  expect(followCapacity(policy.upstreams).running).toHaveLength(195);
+  expect(upstreamWarnings(policy).map(({ message }) => message)).toEqual(warnings);
 });
