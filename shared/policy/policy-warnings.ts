@@ -1,6 +1,7 @@
 import type { PolicyWarningJson } from "../api/policies.ts";
 import { exportWarnings } from "./export-checks.ts";
 import type { Policy } from "./policy.ts";
+import { retentionWarnings } from "./retention-checks.ts";
 import { securityWarnings } from "./security-checks.ts";
 import { shadowedRules } from "./shadowed-rules.ts";
 import { timeoutWarnings } from "./timeout-checks.ts";
@@ -8,6 +9,13 @@ import { upstreamWarnings } from "./upstream-checks.ts";
 
 /** Returns the warnings that follow from a valid policy alone, in whichever cluster it is applied. */
 export function policyWarnings(policy: Policy): PolicyWarningJson[] {
-  const checks = [shadowedRules, upstreamWarnings, exportWarnings, securityWarnings, timeoutWarnings];
-  return checks.flatMap((check) => Array.from(check(policy)));
+  const checks = [
+    shadowedRules,
+    retentionWarnings,
+    upstreamWarnings,
+    exportWarnings,
+    securityWarnings,
+    timeoutWarnings,
+  ];
+  return checks.flatMap((check) => check(policy));
 }
