@@ -211,7 +211,7 @@ export class Membership {
   }
 
   #memberOf({ node, description, status, incarnation, sinceMs }: MemberView): ClusterMember {
-    const { cluster, node: own } = this.#deps.ownInfo();
+    const { cluster, node: own } = this.#deps.metadata.self;
     const { region, origin, boot, nonce, advertise, labels, protocol, features } = description;
     const [address, isSelf] = [advertise.peer, node === own];
     return {

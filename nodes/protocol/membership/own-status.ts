@@ -70,8 +70,8 @@ export class OwnStatus {
 
   view(): MemberView {
     const status = listedStatusOf(this.news());
-    const own = { description: this.#description, incarnation: this.#incarnation };
-    return { node: this.node, ...own, status, sinceMs: this.#startedMs };
+    const [description, incarnation] = [this.#description, this.#incarnation];
+    return { node: this.node, description, incarnation, status, sinceMs: this.#startedMs };
   }
 
   leave(evictions = 0): void {
