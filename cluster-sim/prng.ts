@@ -54,7 +54,11 @@ export class Prng implements Random {
     return (high * TWO_TO_THE_26 + (this.uint32() % TWO_TO_THE_26)) / TWO_TO_THE_53;
   };
 
-  readonly bytes = (count: number): Uint8Array => Uint8Array.from({ length: count }, () => this.uint32() & 0xff);
+  readonly bytes = (count: number): Uint8Array => {
+    const bytes = new Uint8Array(count);
+    for (let at = 0; at < count; at += 1) bytes[at] = this.uint32() & 0xff;
+    return bytes;
+  };
 
   /** Evenly distributed in [min, max], both inclusive. */
   integer(min: number, max: number): number {

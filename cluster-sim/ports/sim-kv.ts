@@ -1,6 +1,6 @@
 /**
- * The key-value port in memory: one sorted array. A commit replaces the array and never changes it, so an iteration has
- * its snapshot at no cost.
+ * The key-value port in memory: one sorted array. An iteration copies its range, which is its snapshot. An image shares
+ * the array, so the next commit works on a copy.
  *
  * A crash ends every call that is under way with an error. A commit among them may have happened or not; its caller
  * can't know.
@@ -25,7 +25,9 @@ type Entry = KvEntry & {
 
 export class SimKv implements Kv {
   readonly #pause: Pause | undefined;
-  #entries: readonly Entry[] = [];
+  #entries: Entry[] = [];
+  /** Whether an image refers to `#entries`. */
+  #isShared = false;
   readonly #values = new Map<string, Uint8Array>();
   #isOpen = true;
   /** Number of the process that uses the store. Calls of earlier ones fail. */
@@ -63,12 +65,13 @@ export class SimKv implements Kv {
 
   /** What a backup made now would hold. */
   image(): KvImage {
+    this.#isShared = true;
     return this.#entries;
   }
 
   /** Restores a backup. Only allowed while no process runs. */
   restore(image: KvImage): void {
-    this.#entries = image;
+    this.#entries = [...image];
     this.#values.clear();
     for (const { name, value } of image) this.#values.set(name, value);
   }
@@ -97,15 +100,15 @@ export class SimKv implements Kv {
 
   /** Makes a batch durable at once, from outside the process. */
   apply(writes: readonly KvWrite[]): void {
-    const entries = [...this.#entries];
+    if (this.#isShared) this.#entries = [...this.#entries];
+    this.#isShared = false;
     for (const write of writes) {
       const name = nameOf(write.key);
       const value = write.kind === "put" ? Buffer.from(write.value) : undefined;
       if (value === undefined) this.#values.delete(name);
       else this.#values.set(name, value);
-      replace(entries, name, value);
+      replace(this.#entries, name, value);
     }
-    this.#entries = entries;
     this.#commits += 1;
   }
 
@@ -133,10 +136,7 @@ export class SimKv implements Kv {
 
   /** Another store with the same entries. */
   copy(pause: Pause): SimKv {
-    const other = new SimKv(pause);
-    other.#entries = this.#entries;
-    for (const [name, value] of this.#values) other.#values.set(name, value);
-    return other;
+    return SimKv.from(this.#entries, pause);
   }
 
   /** Opens the store again after `close`. */
@@ -204,7 +204,7 @@ function replace(entries: Entry[], name: string, value: Uint8Array | undefined):
 }
 
 function select(entries: readonly Entry[], range: KvRange): readonly Entry[] {
-  const within = entries.slice(placeOf(entries, nameOf(range.from)), placeOf(entries, nameOf(range.to)));
-  const ordered = range.reverse === true ? within.toReversed() : within;
-  return range.limit === undefined ? ordered : ordered.slice(0, range.limit);
+  const [start, end] = [placeOf(entries, nameOf(range.from)), placeOf(entries, nameOf(range.to))];
+  const count = Math.min(end - start, range.limit ?? end - start);
+  return range.reverse === true ? entries.slice(end - count, end).toReversed() : entries.slice(start, start + count);
 }

@@ -20,11 +20,13 @@ export type TelemetryWatch = {
   readonly counted: (metric: CounterName, labels: readonly string[]) => void;
 };
 
+/** A tree with one level for each label. Joining the labels to a key would be a twentieth of an idle node's work. */
+type Series = { value: number | undefined; readonly observed: number[]; readonly byLabel: Map<string, Series> };
+
 export class SimTelemetry implements Telemetry {
   readonly #watch: TelemetryWatch | undefined;
   readonly #logs: LogEntry[] = [];
-  readonly #values = new Map<string, number>();
-  readonly #observed = new Map<string, number[]>();
+  readonly #metrics = new Map<MetricName, Series>();
 
   constructor(watch?: TelemetryWatch) {
     this.#watch = watch;
@@ -42,28 +44,23 @@ export class SimTelemetry implements Telemetry {
 
   readonly count = (metric: CounterName, labels: Labels, amount = 1): void => {
     invariant(amount >= 0, "a counter only rises");
-    const series = seriesOf(metric, labels);
-    this.#values.set(series, (this.#values.get(series) ?? 0) + amount);
+    const series = this.#seriesOf(metric, labels);
+    series.value = (series.value ?? 0) + amount;
     this.#watch?.counted(metric, Object.values(labels));
   };
 
   readonly set = (metric: GaugeName, labels: Labels, value: number | undefined): void => {
-    const series = seriesOf(metric, labels);
-    if (value === undefined) this.#values.delete(series);
-    else this.#values.set(series, value);
+    this.#seriesOf(metric, labels).value = value;
   };
 
   readonly observe = (metric: HistogramName, labels: Labels, value: number): void => {
-    const series = seriesOf(metric, labels);
-    const observed = this.#observed.get(series);
-    if (observed === undefined) this.#observed.set(series, [value]);
-    else observed.push(value);
+    this.#seriesOf(metric, labels).observed.push(value);
   };
 
   /** Value of a counter or gauge, or the number of observations of a histogram; 0 when there is none. */
   read(metric: MetricName, labels: Labels = {}): number {
-    const series = seriesOf(metric, labels);
-    return this.#values.get(series) ?? this.#observed.get(series)?.length ?? 0;
+    const { value, observed } = this.#seriesOf(metric, labels);
+    return value ?? observed.length;
   }
 
   /** The fields of each log entry with this event. */
@@ -73,16 +70,27 @@ export class SimTelemetry implements Telemetry {
 
   /** Observations of a histogram, in order. */
   observed(metric: HistogramName, labels: Labels = {}): readonly number[] {
-    return this.#observed.get(seriesOf(metric, labels)) ?? [];
+    return this.#seriesOf(metric, labels).observed;
+  }
+
+  #seriesOf(metric: MetricName, labels: Labels): Series {
+    const { labels: named }: { readonly labels: readonly string[] } = METRICS[metric];
+    if (Object.keys(labels).length !== named.length) throw wrongLabels(metric, labels);
+    let series = this.#metrics.getOrInsertComputed(metric, newSeries);
+    for (const label of named) {
+      const value = labels[label];
+      if (value === undefined) throw wrongLabels(metric, labels);
+      series = series.byLabel.getOrInsertComputed(value, newSeries);
+    }
+    return series;
   }
 }
 
-function seriesOf(metric: MetricName, labels: Labels): string {
-  const { labels: named }: { readonly labels: readonly string[] } = METRICS[metric];
-  const given = Object.keys(labels);
-  const isComplete = given.length === named.length && named.every((label) => Object.hasOwn(labels, label));
-  if (!isComplete) {
-    throw new InvariantError(`${metric} has the labels [${named.join(", ")}], and not [${given.join(", ")}]`);
-  }
-  return `${metric} ${named.map((label) => labels[label]).join("\0")}`;
+function newSeries(): Series {
+  return { value: undefined, observed: [], byLabel: new Map() };
+}
+
+function wrongLabels(metric: MetricName, labels: Labels): InvariantError {
+  const [named, given] = [METRICS[metric].labels.join(", "), Object.keys(labels).join(", ")];
+  return new InvariantError(`${metric} has the labels [${named}], and not [${given}]`);
 }

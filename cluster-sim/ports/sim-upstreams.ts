@@ -19,6 +19,7 @@ import {
   type RepositoryName,
   type Tag,
 } from "../../shared/oci/reference.ts";
+import { fixtureDigest } from "../fixture-digest.ts";
 import { HubLink } from "../network/hub-link.ts";
 import type { World } from "../world.ts";
 import { HubPort } from "./hub-port.ts";
@@ -107,7 +108,7 @@ export class SimUpstream {
     });
     const digest = digestOf(bytes);
     repository.manifests.set(digest, { digest, bytes, mediaType: parseManifest(bytes, undefined).mediaType });
-    for (const blob of blobs) repository.blobs.set(digestOf(blob), blob);
+    for (const blob of blobs) repository.blobs.set(fixtureDigest(blob), blob);
     if (tag !== undefined) repository.tags.set(parseTag(tag), digest);
     if (tag !== undefined) this.#noteMove(image, digest);
     this.#announce(remote, {});
@@ -178,7 +179,7 @@ export class SimUpstream {
   }
 
   sentBytes(blob: Uint8Array): number {
-    return this.#sentBytes.get(digestOf(blob)) ?? 0;
+    return this.#sentBytes.get(fixtureDigest(blob)) ?? 0;
   }
 
   async answer(request: UpstreamRequest, signal: AbortSignal): Promise<Repository | undefined> {

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { fixtureDigest } from "../../../cluster-sim/fixture-digest.ts";
 import type { FetchedBlob } from "../../../nodes/cluster/transfer/fetched-blob.ts";
 import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
 import { BLOB_FETCH_STALL_MS } from "../../../nodes/protocol/blob-fetch.ts";
@@ -9,14 +10,7 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { imageNamed, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
-import {
-  bytesIn,
-  bytesOf,
-  fixtureDigest,
-  type Holder,
-  PullingNode,
-  wholeOf,
-} from "../../support/simulated/pulling-node.ts";
+import { bytesIn, bytesOf, type Holder, PullingNode, wholeOf } from "../../support/simulated/pulling-node.ts";
 
 const MIB = 1024 * 1024;
 const CHUNK = BLOB_READ_CHUNK_BYTES;

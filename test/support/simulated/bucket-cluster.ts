@@ -1,7 +1,7 @@
 /** Simulated nodes that keep their blobs in one bucket. The prefix of `eu-1` is `eu-1/`. */
+import { fixtureDigest } from "../../../cluster-sim/fixture-digest.ts";
 import { SimBucket } from "../../../cluster-sim/ports/sim-bucket.ts";
 import { SimDiskCache } from "../../../cluster-sim/ports/sim-disk-cache.ts";
-import { digestOf } from "../../../shared/oci/digest.ts";
 import { type ClusterSettings, type Member, SimCluster } from "./sim-cluster.ts";
 
 type BucketSettings = ClusterSettings & {
@@ -40,6 +40,7 @@ export async function startOnBucket(names: readonly string[], settings: BucketSe
   const bucket = new SimBucket(cluster.world);
   prepare?.(bucket);
   await cluster.startAll({ ...settings, portsOf });
-  const owners = (blob: Buffer) => bucket.prefixesWith(digestOf(blob)).map((prefix) => prefix.slice(root.length, -1));
+  const owners = (blob: Buffer) =>
+    bucket.prefixesWith(fixtureDigest(blob)).map((prefix) => prefix.slice(root.length, -1));
   return { cluster, bucket, caches, owners };
 }

@@ -3,6 +3,7 @@
  * production classes on simulated ports. A holder is the far end of the peers port, and does what the test tells it to.
  */
 
+import { fixtureDigest } from "../../../cluster-sim/fixture-digest.ts";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { SimDisk, type SimDiskOptions } from "../../../cluster-sim/ports/sim-disk.ts";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
@@ -48,15 +49,9 @@ const GREETED_BY_MS = 3_000;
 /** Returns random-looking bytes, always the same for the same seed. */
 export function bytesOf(size: number, seed = "blob"): Buffer {
   const prng = new Prng(seed);
-  const words = new Uint32Array(Math.ceil(size / 4)).map(() => prng.uint32());
+  const words = new Uint32Array(Math.ceil(size / 4));
+  for (let at = 0; at < words.length; at += 1) words[at] = prng.uint32();
   return Buffer.from(words.buffer, 0, size);
-}
-
-const fixtureDigests = new WeakMap<Buffer, Digest>();
-
-/** Hashes each buffer once, since many tests and holders share it. A test that needs other bytes changes a copy. */
-export function fixtureDigest(blob: Buffer): Digest {
-  return fixtureDigests.getOrInsertComputed(blob, () => digestOf(blob));
 }
 
 /** One read that a holder was asked for. */

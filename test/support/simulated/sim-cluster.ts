@@ -1,5 +1,6 @@
 /** Whole nodes in a simulated world, which tests drive through their operations. `eu-2` is a node in eu. */
 
+import { fixtureDigest } from "../../../cluster-sim/fixture-digest.ts";
 import { everyRowOf } from "../../../cluster-sim/host/host-store.ts";
 import type { HubLink } from "../../../cluster-sim/network/hub-link.ts";
 import type { LineQuality } from "../../../cluster-sim/network/sim-line.ts";
@@ -31,7 +32,6 @@ import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { RowCounter } from "./counting-kv.ts";
-import { bytesIn } from "./pulling-node.ts";
 
 export const SIGNAL = new AbortController().signal;
 export const ROUND_TRIP_MS = 100;
@@ -63,7 +63,7 @@ export type ClusterSettings = Settings & { readonly wan?: Partial<LineQuality> }
 export function manifestOf(blobs: readonly Buffer[], note = ""): Buffer {
   const [config, ...layers] = blobs.map((blob) => ({
     mediaType: "application/octet-stream",
-    digest: digestOf(blob),
+    digest: fixtureDigest(blob),
     size: blob.length,
   }));
   return Buffer.from(
@@ -182,6 +182,24 @@ export class SimCluster {
     await this.world.runFor(1_000);
   }
 
+  /** Lets time pass until `isDone`, but at most `limitMs`. The caller asserts the outcome. */
+  async runUntil(isDone: () => boolean, limitMs: number): Promise<void> {
+    const endMs = this.world.nowMs + limitMs;
+    while (!isDone() && this.world.nowMs < endMs) await this.world.runFor(Math.min(250, endMs - this.world.nowMs));
+  }
+
+  /**
+   * Lets `durationMs` pass while all processes are suspended, and then ten seconds, in which each timer that is due fires
+   * once. An idle hour takes seconds of CPU, so use this to wait for work with a long period.
+   */
+  async suspendFor(durationMs: number): Promise<void> {
+    const suspended = this.living.map(({ timers }) => timers);
+    for (const timers of suspended) timers.hold();
+    await this.world.runFor(durationMs);
+    for (const timers of suspended) timers.release();
+    await this.world.runFor(10_000);
+  }
+
   /** Cuts a node off from all others. Returns the function that heals the cut. */
   isolate({ name }: Member): () => void {
     for (const other of this.members) this.network.cut(name, other.name);
@@ -197,7 +215,7 @@ export class SimCluster {
   }
 
   holders(blob: Buffer): readonly string[] {
-    const digest = digestOf(blob);
+    const digest = fixtureDigest(blob);
     return this.members.filter(({ disk }) => disk.image().has(digest)).map(({ name }) => name);
   }
 }
@@ -389,7 +407,7 @@ export class Member {
   }
 
   async upload(repo: string, blob: Buffer): Promise<void> {
-    const request = { repo: parseRepositoryName(repo), digest: digestOf(blob), body: once(blob), actor };
+    const request = { repo: parseRepositoryName(repo), digest: fixtureDigest(blob), body: once(blob), actor };
     await this.run(async ({ pushBlob }) => await pushBlob(request, SIGNAL));
   }
 
@@ -420,12 +438,17 @@ export class Member {
 
   async head(repo: string, blob: Buffer): Promise<unknown> {
     return await this.run(
-      async ({ headBlob }) => await headBlob.run(parseRepositoryName(repo), digestOf(blob), SIGNAL),
+      async ({ headBlob }) => await headBlob.run(parseRepositoryName(repo), fixtureDigest(blob), SIGNAL),
     );
   }
 
   async mount(repo: string, from: string, blob: Buffer): Promise<boolean> {
-    const request = { repo: parseRepositoryName(repo), from: parseRepositoryName(from), digest: digestOf(blob), actor };
+    const request = {
+      repo: parseRepositoryName(repo),
+      from: parseRepositoryName(from),
+      digest: fixtureDigest(blob),
+      actor,
+    };
     return (await this.run(async ({ mountBlob }) => await mountBlob(request, SIGNAL))) !== undefined;
   }
 
@@ -437,12 +460,17 @@ export class Member {
   /** Like `pull`, but the caller lets the time pass. */
   async pulling(repo: string, blob: Buffer, span?: ByteSpan): Promise<number> {
     const startedMs = this.clock.monotonicMs();
-    const opened = await this.node.operations.pullBlob.run(parseRepositoryName(repo), digestOf(blob), SIGNAL, {
+    const opened = await this.node.operations.pullBlob.run(parseRepositoryName(repo), fixtureDigest(blob), SIGNAL, {
       isPartial: span !== undefined,
     });
-    const bytes = await bytesIn(opened, span ?? { start: 0, end: opened.size });
+    const expected = blob.subarray(span?.start, span?.end);
+    let [receivedBytes, isEqual] = [0, true];
+    for await (const chunk of opened.read(span ?? { start: 0, end: opened.size }, new AbortController().signal)) {
+      isEqual &&= expected.subarray(receivedBytes, receivedBytes + chunk.length).equals(chunk);
+      receivedBytes += chunk.length;
+    }
     await opened.close();
-    invariant(bytes.equals(blob.subarray(span?.start, span?.end)), "a pull returns the bytes of the blob");
+    invariant(isEqual && receivedBytes === expected.length, "a pull returns the bytes of the blob");
     return this.clock.monotonicMs() - startedMs;
   }
 }
