@@ -50,11 +50,12 @@ export default defineConfig({
         include: project.name === "azurite" && !HAS_AZURITE ? [] : filesOf(project, SUITE, IS_SOAK),
         setupFiles: [
           "test/support/runner/property-seed.ts",
+          "test/support/runner/equal-bytes.ts",
           "test/support/runner/cpu-time.ts",
           ...(project.name === "simulation" ? ["test/support/runner/free-worlds.ts"] : []),
         ],
         pool: "forks",
-        execArgv: ["--disable-warning=ExperimentalWarning"],
+        execArgv: ["--disable-warning=ExperimentalWarning", ...(project.phase.execArgv ?? [])],
         // Files share a process: loading the sources anew would take longer than most of their tests. The fuzzer must
         // load them itself, to see their coverage.
         isolate: project.name === "fuzz",

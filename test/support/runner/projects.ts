@@ -12,10 +12,16 @@ import { isInSuite, isInSuiteBalanced, isInSuiteOnAzurite, isInSuiteOverTls, typ
 export const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 
 /** A phase with a lower order finishes before the next begins. */
-type Phase = { readonly order: number; readonly workers: number };
+type Phase = { readonly order: number; readonly workers: number; readonly execArgv?: readonly string[] };
+
+/**
+ * By default V8 collects the whole heap after every 64 MiB of new buffers, which is a third of the time of a test that
+ * moves layers. With these flags, buffers only count towards the limit of the heap, which begins higher.
+ */
+const FEWER_COLLECTIONS = ["--external-memory-accounted-in-global-limit", "--initial-old-space-size=512"];
 
 const CORES = availableParallelism();
-const COMPUTING: Phase = { order: 0, workers: CORES };
+const COMPUTING: Phase = { order: 0, workers: CORES, execArgv: FEWER_COLLECTIONS };
 const PROCESSES: Phase = { order: 1, workers: Math.ceil(CORES * 1.5) };
 const CLUSTERS: Phase = { order: 2, workers: Math.max(2, Math.floor(CORES / 2)) };
 
