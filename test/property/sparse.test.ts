@@ -1,6 +1,5 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-
 import { SimKv } from "../../cluster-sim/ports/sim-kv.ts";
 import { winnerOf } from "../../shared/crdt/register.ts";
 import { linkValue } from "../../shared/crdt/sparse.ts";
@@ -13,6 +12,7 @@ import {
   REPO,
   sync,
 } from "../support/fixtures/metadata-fixture.ts";
+import { effort } from "../support/runner/effort.ts";
 
 const [NEVER, SOMETIMES] = [imageNamed("never pushed"), imageNamed("sometimes pushed")];
 const SMALL = indexOf([NEVER, SOMETIMES]);
@@ -65,5 +65,6 @@ test("in any order of pushes and deletes, all nodes show a sparse index and link
         }).toEqual({ isShown: isLinked, links: [false, isLinked && hadChild], wanted: [] });
       }
     }),
+    { numRuns: effort(50, 1_000) },
   );
 });

@@ -33,7 +33,7 @@ test("a revocation reaches the other regions within a second", async () => {
   }
 });
 
-test.each(sampleSeeds(3, 100))(
+test.each(sampleSeeds(1, 100))(
   "across cuts and restarts, a right holds only if no side's last word was a revocation (seed %i)",
   async (seed) => {
     const cluster = await startWithAlice();

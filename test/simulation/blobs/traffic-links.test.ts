@@ -12,11 +12,14 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { trafficHeadline, trafficTable } from "../../../shared/status/traffic-text.ts";
 import { DAY_MS } from "../../../shared/units.ts";
+import { effort } from "../../support/runner/effort.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { LAZY, push, SETTLE_MS, THREE } from "../placement/placing.ts";
 
 const APP = parseRepositoryName("web/app");
 const SIZE = 100_000;
+/** Counts are stored after this time, and only stored ones expire. */
+const FLUSH_MS = 60_000;
 const LAYER = Buffer.alloc(SIZE, "layer");
 const VIEWER = { mayList: () => false, isClusterViewer: () => true };
 /** `SIZE` costs 2 from eu to ap, and has no price on other links. */
@@ -145,13 +148,14 @@ test("a deleted repository stays on the bill until its days expire", async () =>
   await eu.run(
     async ({ deleteRepository }) => await deleteRepository({ repo: APP, actor: "test", isDryRun: false }, SIGNAL),
   );
-  await cluster.world.runFor(3_700_000);
+  await cluster.suspendFor(FLUSH_MS);
+  await cluster.suspendFor(3_700_000);
 
   expect([await billed(eu), (await report(eu, "repository")).rows]).toEqual([{ web: SIZE }, []]);
   for (const { clock } of cluster.members) clock.elapse(91 * DAY_MS);
   await ap.stop();
   await ap.start();
-  await cluster.world.runFor(3_700_000);
+  await cluster.suspendFor(3_700_000);
   expect(await cluster.world.run(listTraffic(ap.kv, undefined, 9))).toEqual([]);
 });
 
@@ -251,7 +255,8 @@ test("a job that has just begun stands out at once among accounts that have pull
 
 test("among any number of accounts, memory and the stored row stay small and keep the one that pulled most", async () => {
   const { cluster, eu } = await startWithApp(["eu-1"]);
-  for (let index = 0; index < 20_000; index += 1) serve(eu, index % 100 === 0 ? "steady" : `job${index}`, 1_000);
+  const downloads = effort(4_000, 20_000);
+  for (let index = 0; index < downloads; index += 1) serve(eu, index % 100 === 0 ? "steady" : `job${index}`, 1_000);
   const [table] = eu.parts.transfers.traffic.accounts.pending.values();
   expect(table?.size).toBeLessThanOrEqual(2 * ACCOUNTS_MAX);
 
@@ -259,7 +264,7 @@ test("among any number of accounts, memory and the stored row stay small and kee
   await eu.start();
 
   const { accounts = [] } = await report(eu, "account");
-  expect(accounts[1]).toMatchObject({ account: "steady", servedBytes: 200_000, recentBytes: 0 });
+  expect(accounts[1]).toMatchObject({ account: "steady", servedBytes: 10 * downloads, recentBytes: 0 });
   const request = { firstDay: 0, repo: undefined, after: undefined, withAccounts: true };
   expect((await cluster.world.run(eu.parts.trafficStore.traffic(request))).accounts?.size).toBe(ACCOUNTS_MAX);
 });
@@ -272,7 +277,8 @@ test.each([
   serve(eu, "ci", SIZE);
 
   eu.clock.elapse(days * DAY_MS);
-  await cluster.world.runFor(3_600_000);
+  await cluster.suspendFor(FLUSH_MS);
+  await cluster.suspendFor(3_600_000);
 
   expect(await cluster.world.run(listAccountTraffic(eu.kv, 9))).toHaveLength(length);
   expect((await report(eu, "account", VIEWER, 90)).accounts).toHaveLength(length);

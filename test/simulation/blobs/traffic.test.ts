@@ -89,7 +89,7 @@ async function startWithPull() {
   await releaseTo(cluster, "eu-1", blobsOf("v1"));
   const eu = cluster.at("eu-1");
   const stored = async () => await cluster.world.run(listTraffic(eu.kv, undefined, 9));
-  return { world: cluster.world, eu, stored };
+  return { cluster, world: cluster.world, eu, stored };
 }
 
 test("layers that a pull fetches ahead, or through a gateway, are on demand and were not in the region", async () => {
@@ -274,10 +274,12 @@ test.each([
 ] as const)(
   "after the clock's %s by %i days, the rows are %j with %i pulls in the period",
   async (move, days, rows, pulls) => {
-    const { world, eu, stored } = await startWithPull();
+    const { cluster, eu, stored } = await startWithPull();
 
     eu.clock[move](days * DAY_MS);
-    await world.runFor(HOUR_MS);
+    // Counts are stored after a minute, and only stored ones expire.
+    await cluster.suspendFor(60_000);
+    await cluster.suspendFor(HOUR_MS);
 
     expect([await stored(), (await report(eu, 90)).total.pulls]).toEqual([rows, pulls]);
   },

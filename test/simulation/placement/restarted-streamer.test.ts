@@ -47,13 +47,13 @@ test.each([
 });
 
 test("a streamer removes the bytes of an upload that it hears no more of", async () => {
-  const { world, us, uploading } = await killedHalfway();
+  const { cluster, world, us, uploading } = await killedHalfway();
   await world.run(uploading);
   await us.start();
   await world.runFor(60_000);
   expect(await us.disk.staged()).toHaveLength(1);
 
-  await world.runFor(3_600_000);
+  await cluster.suspendFor(3_600_000);
 
   expect(await us.disk.staged()).toEqual([]);
 });

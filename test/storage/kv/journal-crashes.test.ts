@@ -5,6 +5,7 @@
  */
 import { expect, test } from "vitest";
 import { HEADER_BYTES } from "../../../nodes/storage/kv/journal-record.ts";
+import { effort } from "../../support/runner/effort.ts";
 import { JournaledStore, putOf } from "../../support/simulated/journaled-store.ts";
 
 const SEEDS = 200;
@@ -34,9 +35,10 @@ async function liveOnce(store: JournaledStore, acknowledged: Pairs): Promise<Pai
 }
 
 test("every acknowledged batch survives every crash and every power cut as a whole", async () => {
+  const seeds = effort(60, SEEDS);
   let checkpoints = 0;
   let replays = 0;
-  for (let seed = 0; seed < SEEDS; seed += 1) {
+  for (let seed = 0; seed < seeds; seed += 1) {
     const store = new JournaledStore({ seed, pauseMs: 2 });
     const acknowledged: Pairs = {};
     for (let life = 0; life < LIVES; life += 1) {
@@ -69,8 +71,8 @@ test("every acknowledged batch survives every crash and every power cut as a who
   }
 
   // Proves that the runs have included checkpoints and replays.
-  expect(checkpoints).toBeGreaterThan(SEEDS);
-  expect(replays).toBeGreaterThan(SEEDS);
+  expect(checkpoints).toBeGreaterThan(seeds);
+  expect(replays).toBeGreaterThan(seeds);
 }, 120_000);
 
 test("power cuts after an idle time, and during the recovery from them, are never taken for damage", async () => {

@@ -17,9 +17,13 @@ export type Scan = {
   readonly imports: readonly Import[];
 };
 
+const SPACE = 0x20;
+
 /** Returns the line of `offset`, from 1. */
 export function lineAt(text: string, offset: number): number {
-  return text.slice(0, offset).split("\n").length;
+  let line = 1;
+  for (let at = text.indexOf("\n"); at !== -1 && at < offset; at = text.indexOf("\n", at + 1)) line += 1;
+  return line;
 }
 
 /** @throws on a syntax error, because the rules would pass a file of which they saw nothing. */
@@ -27,9 +31,9 @@ export function scanSource(text: string, path = "source.ts"): Scan {
   const { program, comments, errors } = parseSync(path, text);
   if (errors[0] !== undefined) throw new SyntaxError(`${path}: ${errors[0].message}`);
 
-  const code = text.split("");
+  const code = Buffer.from(text, "utf16le");
   const blank = (start: number, end: number): void => {
-    for (let at = start; at < end; at += 1) if (code[at] !== "\n") code[at] = " ";
+    for (let at = start; at < end; at += 1) if (text[at] !== "\n") code.writeUInt16LE(SPACE, 2 * at);
   };
   const imports: Import[] = [];
   const addImport = ({ start, source }: { start: number; source: Node | null }, kind?: string | null): void => {
@@ -53,7 +57,7 @@ export function scanSource(text: string, path = "source.ts"): Scan {
   }).visit(program);
 
   return {
-    code: code.join(""),
+    code: code.toString("utf16le"),
     comments: comments.map(({ start, end }) => ({ line: lineAt(text, start), text: text.slice(start, end) })),
     imports,
   };

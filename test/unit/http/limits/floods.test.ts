@@ -165,11 +165,14 @@ test.for([
 test("the ops listener limits the connections of a client too", async () => {
   await using node = await listen();
   using crowd = new DisposableStack();
-  for (let count = 0; count < OPS_CONNECTIONS_MAX / 4; count += 1) {
+  // A quarter as many may wait, and would be refused only after ten seconds.
+  const [served, waiting] = [OPS_CONNECTIONS_MAX / 4, OPS_CONNECTIONS_MAX / 16];
+  for (let count = 0; count < served + waiting; count += 1) {
     crowd.use(await RawConnection.open(node.opsPort));
   }
 
   using refused = await RawConnection.open(node.opsPort);
 
   expect((await refused.reply()).status).toBe(429);
+  expect(node.telemetry.read("meridian_http_connections", { listener: "ops" })).toBe(served);
 });
