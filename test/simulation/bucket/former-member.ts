@@ -1,4 +1,5 @@
 /** A region on one bucket in which only eu-3 holds an image, and a node of another region on its own disk. */
+import { type BucketRequest, blobPathOf } from "../../../cluster-sim/ports/sim-bucket.ts";
 import type { World } from "../../../cluster-sim/world.ts";
 import type { ReclaimResult } from "../../../shared/api/reclaim.ts";
 import { invariant } from "../../../shared/invariant.ts";
@@ -53,4 +54,38 @@ export async function reclaim(member: Member, options = {}): Promise<ReclaimResu
 
 export function layers(count: number): ReclaimResult["found"] {
   return { count, bytes: count * LAYER_BYTES };
+}
+
+export async function evicted(settings = {}): Promise<Scene> {
+  const scene = await startScene(settings);
+  await crashAndEvict(scene);
+  return scene;
+}
+
+/** No placement copies the layer of a deleted image, so it stays below the prefix of eu-3 alone. */
+export async function deletedAndEvicted(settings = {}): Promise<Scene> {
+  const scene = await startScene(settings);
+  await scene.eu.deleteManifest("app", scene.image);
+  await scene.world.runFor(1_000);
+  await crashAndEvict(scene);
+  return scene;
+}
+
+export function plant({ bucket }: Scene, bytes: Buffer): void {
+  bucket.store(PREFIX + blobPathOf(digestOf(bytes)), bytes);
+}
+
+export function kindsLeft({ bucket }: Scene): readonly string[] {
+  return bucket.objects(PREFIX).map(({ kind }) => kind);
+}
+
+/** Resolves when a reclaim has locked the prefix, and has sent its first delete. */
+export async function untilDeleting({ bucket, world }: Scene): Promise<void> {
+  const isByNeighbour = ({ client, operation, key }: BucketRequest): boolean =>
+    operation === "delete" && key.startsWith(PREFIX) && client !== PREFIX;
+  while (!bucket.requests.some(isByNeighbour)) await world.runFor(1);
+}
+
+export function plantMany(scene: Scene, count: number): void {
+  for (let index = 0; index < count; index++) plant(scene, blob(`stray ${index}`, 20));
 }

@@ -2,40 +2,32 @@ import { expect, test } from "vitest";
 import { parsePolicy } from "../../../shared/policy/policy.ts";
 import { Signer } from "../../support/security/signer.ts";
 import { SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { send, type TimedRequest } from "./timed-client.ts";
+import { send } from "./timed-client.ts";
 import {
   absentOwner,
   absentUploader,
   bucket,
-  busyLink,
   busySession,
   cutOffRead,
+  DEADLINE_MS,
   FOR_EVER_MS,
   failingHolderOnBusyLink,
   forwardedUpload,
-  fullDiskSlot,
   gate,
   hungRead,
   hungWrite,
-  LAYER,
   longTagList,
   movedTag,
-  peerSlot,
+  RANGE,
+  type Row,
   silentHolder,
   silentUpstream,
-  slowVerification,
   stallingBucket,
-  unreadForwardedUpload,
   upstreamLayer,
-  upstreamSlot,
   writeConcern,
 } from "./waits.ts";
 
-type Row<Expected> = readonly [wait: string, arrange: () => Promise<TimedRequest>, expected: Expected];
-
-const DEADLINE_MS = 25_000;
 const LATE = "could not answer within 25 s";
-const RANGE = { range: "bytes=290000-290999" };
 const signedBy = [new Signer().publicKey];
 
 test.each<Row<string>>([
@@ -89,48 +81,6 @@ test.each<Row<readonly [number, string]>>([
   expect(response.waitedMs).toBeLessThan(DEADLINE_MS);
 });
 
-test.each<Row<Buffer>>([
-  ["a slot for its upstream", async () => await upstreamSlot("eu-1"), LAYER],
-  ["a slot at the only node that reaches its upstream", async () => await upstreamSlot("us-1"), LAYER],
-  ["a slot for its holder's region", peerSlot, LAYER],
-  ["other layers on a slow link", busyLink, LAYER],
-  ["a slot on a full disk", fullDiskSlot, LAYER],
-  ["the bytes before its range", async () => await upstreamLayer(5, RANGE), LAYER.subarray(290_000, 291_000)],
-])("a download that waits for %s gets its headers by the deadline, and its body later", async (_, arrange, bytes) => {
-  const request = await arrange();
-  const startedMs = request.world.nowMs;
-  const response = await send(request);
-
-  expect(response.headers).toMatchObject({
-    "meridian-queued": "true",
-    "x-accel-buffering": "no",
-    "content-length": String(bytes.length),
-  });
-  expect(response.waitedMs).toBeLessThan(DEADLINE_MS);
-  expect((await response.read()).equals(bytes)).toBe(true);
-  expect(request.world.nowMs - startedMs).toBeGreaterThan(45_000);
-});
-
-test.each<Row<number>>([
-  ["a commit that makes progress", async () => await bucket(10_000), 201],
-  ["a commit at a node that still answers", async () => await forwardedUpload(60_000, true), 201],
-  ["the same, after a body", async () => ({ ...(await forwardedUpload(300_000, true)), body: LAYER }), 201],
-  ["a verification that makes progress", slowVerification, 206],
-  ["an operator's longer timeout", async () => await writeConcern({ timeout: "40s", onTimeout: "degrade" }), 201],
-])("%s outlasts the deadline", async (_, arrange, statusCode) => {
-  const response = await send(await arrange());
-
-  expect(response.statusCode).toBe(statusCode);
-  expect(response.waitedMs).toBeGreaterThan(40_000);
-});
-
-test("the deadline counts from the last byte of a slow body", async () => {
-  const response = await send({ ...(await writeConcern({ timeout: "25s", onTimeout: "degrade" })), pauseMs: 50_000 });
-
-  expect(response.statusCode).toBe(201);
-  expect(Math.round(response.waitedMs / 1000)).toBe(24);
-});
-
 test.each([
   { timeout: undefined, diskMs: 0, seconds: 15 },
   { timeout: undefined, diskMs: 10_000, seconds: 18 },
@@ -157,11 +107,4 @@ test("a plan warns only of a write concern that outlasts the deadline", async ()
   expect(applyPolicy.warningsOf(parsePolicy({ replication }))).toEqual([
     { section: "replication", message: expect.stringContaining("lets a push wait 26s") },
   ]);
-});
-
-test("a forwarded upload whose node stops reading the body ends in 503", async () => {
-  const response = await send(await unreadForwardedUpload());
-
-  expect(response.statusCode).toBe(503);
-  expect(response.waitedMs).toBeGreaterThanOrEqual(120_000);
 });

@@ -18,6 +18,10 @@ import { APP, pullManifest, startCache } from "../upstreams/cached-image.ts";
 import { cachingRegions, HUB, pull, TTL_MS } from "../upstreams/caching-regions.ts";
 import type { TimedRequest } from "./timed-client.ts";
 
+export type Row<Expected> = readonly [wait: string, arrange: () => Promise<TimedRequest>, expected: Expected];
+
+export const DEADLINE_MS = 25_000;
+export const RANGE = { range: "bytes=290000-290999" };
 export const FOR_EVER_MS = 86_400_000;
 export const LAYER = blob("layer", 300_000);
 const OTHERS = Array.from({ length: BLOB_FETCHES_MAX }, (_, at) => blob(`other ${at}`, 500_000));

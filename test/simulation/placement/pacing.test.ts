@@ -1,4 +1,4 @@
-/** The two main cases of a paced upload, which are cheap enough for the gate. `paced-upload.test.ts` has the others. */
+/** The two main cases of a paced upload. `paced-upload.test.ts` has the others. */
 import { expect, test } from "vitest";
 import { manifestOf, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { MIB, uploading } from "./fast-client.ts";

@@ -1,10 +1,10 @@
-/** The costs in a plan, on whole simulated nodes. `make bench CELLS=plan-costs` compares more months with their plans. */
+/** The costs in a plan, on whole simulated nodes. `planned-month.test.ts` compares a plan with what then flows. */
 import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { DAY_MS } from "../../../shared/units.ts";
-import { costsOf, errorPercent, playPlanned } from "../../support/simulated/planned-month.ts";
+import { costsOf } from "../../support/simulated/planned-month.ts";
 import { manifestOf, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { ONE_IN_TEN, playDay, pullImage } from "../../support/simulated/synthetic-month.ts";
 import { ARM_IN_AP, release as releasePlatforms } from "../placement/arm-region.ts";
@@ -45,20 +45,6 @@ async function receivedUnder(cluster: SimCluster, ...replication: Rules): Promis
   const { soFar } = await costsOf(cluster, { replication });
   return Object.fromEntries(soFar?.planned.links.map(({ target, bytes }) => [target, bytes]) ?? []);
 }
-
-test("the month that a plan estimates is within a quarter of what then flows, with deleted builds and a bot", async () => {
-  const cluster = await SimCluster.start(THREE);
-  const workload = { ...ONE_IN_TEN, services: 1, hasBot: true, keptDays: 3 };
-  const policies = [{ replication: [EAGER] }, { replication: [LAZY] }];
-
-  const months = await Array.fromAsync(
-    playPlanned(cluster, policies, async (day) => await playDay(cluster, workload, day)),
-  );
-
-  expect(months.map(({ month }) => Math.abs(errorPercent(month, "bytes")))).toEqual([
-    expect.toSatisfy((error) => error < 25),
-  ]);
-});
 
 test("a region with platforms is expected to copy only those, and a lazy one only what it has pulled", async () => {
   const cluster = await startLazy();

@@ -1,15 +1,15 @@
 import { describe, expect, test } from "vitest";
 import type { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
-import type { OpBatch, PeerLink, Peers, PublisherFrame } from "../../../nodes/ports/peers.ts";
+import type { OpBatch, PublisherFrame } from "../../../nodes/ports/peers.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { decodeOp, encodeChange } from "../../../shared/crdt/change.ts";
 import { OP_CREDIT_BYTES } from "../../../shared/limits.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
-import { imageNamed, LATEST, type MadeManifest, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
+import { imageNamed, LATEST, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
 import { LateKv } from "../../support/simulated/late-kv.ts";
 import { contradictions, numberedCluster, startNumbered } from "../../support/simulated/numbered-cluster.ts";
 import type { LivingNode, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { altered, end, pullsFrom, pushAt, shown, streamsOf } from "./replicating.ts";
 
 /** Sets latencies like those between real regions. */
 function spread(cluster: SimCluster): void {
@@ -20,33 +20,8 @@ function spread(cluster: SimCluster): void {
   cluster.network.set(eu, ap, { latencyMs: 80, jitterMs: 10 });
 }
 
-async function pushAt(cluster: SimCluster, index: number, image: MadeManifest): Promise<void> {
-  await cluster.world.run(push(cluster.node(index).metadata, image));
-}
-
-/** Returns the digest of `latest` at each running node. */
-async function shown(cluster: SimCluster): Promise<readonly (Digest | undefined)[]> {
-  const tags = cluster.living.map(async ({ metadata }) => (await metadata.reader.tag(REPO, LATEST))?.digest);
-  return await cluster.world.run(Promise.all(tags));
-}
-
 function pulls(node: LivingNode, from: NodeId): number {
   return pullsFrom(node, `r-${from}`);
-}
-
-function pullsFrom(node: LivingNode, source: string): number {
-  return node.telemetry.read("meridian_replication_pulls_total", { source, result: "complete" });
-}
-
-function streamsOf({ telemetry }: LivingNode): number {
-  return telemetry.read("meridian_replication_streams", { direction: "subscribing" });
-}
-
-/** Stops all nodes, of which `restored` have taken themselves for restored. Nothing that they have begun may go on. */
-async function end(cluster: SimCluster, restored = 0): Promise<void> {
-  expect(cluster.living.filter((node) => contradictions(node) > 0)).toHaveLength(restored);
-  await cluster.stopAll();
-  await cluster.world.runUntilIdle();
 }
 
 /** Backs up the first of two nodes before they meet. Restored from that, it asks nobody before it writes. */
@@ -58,19 +33,6 @@ async function backedUpAlone(): Promise<{ readonly cluster: SimCluster; readonly
   await cluster.at(1).start();
   await cluster.world.runFor(1_000);
   return { cluster, backup };
-}
-
-/** Wraps the peers of a node, to replace what its streams bring. */
-function altered(
-  peers: Peers,
-  alter: (frames: AsyncIterable<PublisherFrame>, address: string) => AsyncIterable<PublisherFrame>,
-): Peers {
-  return {
-    dial: (address) => {
-      const link: PeerLink = peers.dial(address);
-      return { ...link, replicate: (acks, signal) => alter(link.replicate(acks, signal), address) };
-    },
-  };
 }
 
 describe("without faults", () => {
@@ -159,60 +121,6 @@ describe("without faults", () => {
     expect(cluster.node(0).telemetry.read("meridian_replication_pending_items", target)).toBe(2);
     await end(cluster);
   });
-});
-
-describe("beyond twelve nodes", () => {
-  const CROWD = { nodes: 18, regions: 3 } as const;
-
-  test("each replicates from its own region and a few others, and still receives every op by a stream", async () => {
-    const cluster = await startNumbered(CROWD);
-    await cluster.world.runFor(3_000);
-    for (let number = 1; number <= 6; number += 1) {
-      await pushAt(cluster, number * 2, imageNamed(`image ${number}`));
-      await cluster.world.runFor(100);
-    }
-
-    const asked = cluster.living.flatMap((node) => [0, 1, 2].map((region) => pullsFrom(node, `region-${region}`)));
-    expect(cluster.isLevel()).toBe(true);
-    expect(Math.max(...asked)).toBe(0);
-    expect(Math.max(...cluster.living.map(streamsOf))).toBeLessThan(cluster.names.length - 1);
-    await end(cluster);
-  });
-
-  test("what a relay fails to pass on is learned within a second from the heads of the others", async () => {
-    const isOn = { value: false };
-    const cluster = numberedCluster({
-      ...CROWD,
-      // Streams within the third region bring no ops, as if its relays were deaf or dead.
-      wrapPeers: (peers, { region }) =>
-        altered(peers, (frames, address) =>
-          region === "region-2" && isOfRegion(address, 2) ? withoutForeignOps(frames, isOn) : frames,
-        ),
-    });
-    for (const name of cluster.names) await cluster.at(name).start();
-    await cluster.world.runFor(4_000);
-    isOn.value = true;
-
-    await pushAt(cluster, 0, imageNamed("api"));
-    await cluster.world.runFor(1_000);
-
-    expect(cluster.isLevel()).toBe(true);
-    expect(cluster.living.flatMap((node) => [0, 1, 2].map((region) => pullsFrom(node, `region-${region}`)))).toContain(
-      1,
-    );
-    await end(cluster);
-  });
-
-  function isOfRegion(address: string, region: number): boolean {
-    return (Number(address.slice(1, address.indexOf("."))) - 1) % CROWD.regions === region;
-  }
-
-  async function* withoutForeignOps(
-    frames: AsyncIterable<PublisherFrame>,
-    isOn: { readonly value: boolean },
-  ): AsyncGenerator<PublisherFrame, void> {
-    for await (const frame of frames) if (!isOn.value || frame.kind !== "ops") yield frame;
-  }
 });
 
 test("the stream of a quarantined origin stays open, and its first push after the release arrives at once", async () => {
@@ -307,36 +215,6 @@ describe("when regions are partitioned", () => {
     await cluster.world.runFor(100);
 
     expect(isLevel).toBe(true);
-    expect(cluster.isLevel()).toBe(true);
-    await end(cluster);
-  });
-
-  test.each([6_000, 20_000])("a node catches up over a link of %i bytes a second", async (bytesPerSecond) => {
-    const cluster = await startNumbered({ nodes: 2 });
-    const away = cluster.name(1);
-    await cluster.at(away).shutDown();
-    for (let number = 1; number <= 300; number += 1) await pushAt(cluster, 0, imageNamed(`image ${number}`));
-    cluster.network.set(cluster.name(0), away, { latencyMs: 50, bytesPerSecond });
-
-    await cluster.at(away).start();
-    await cluster.world.runFor(60_000);
-
-    expect(cluster.isLevel()).toBe(true);
-    await end(cluster);
-  });
-
-  test("a flapping link leaves nothing behind", async () => {
-    const cluster = await startNumbered();
-    const [left, right] = [cluster.name(0), cluster.name(1)];
-    for (let round = 0; round < 40; round += 1) {
-      cluster.network.cut(left, right);
-      await pushAt(cluster, round % 3, imageNamed(`image ${round}`));
-      await cluster.world.runFor(100 + 90 * round);
-      cluster.network.heal(left, right);
-      await cluster.world.runFor(100 + 50 * (round % 7));
-    }
-    await cluster.world.runFor(2_000);
-
     expect(cluster.isLevel()).toBe(true);
     await end(cluster);
   });
@@ -553,7 +431,7 @@ describe("when a peer sends invalid data", () => {
     const refused = telemetry.read("meridian_replication_refused_total", { reason });
     const held = metadata.versionVector();
     isRepaired = true;
-    await cluster.world.runFor(30_000);
+    await cluster.runUntil(() => cluster.isLevel(), 30_000);
 
     // Opened again after 1, 2, 4 and 8 seconds; the first stream was refused at once.
     expect(streams() - before).toBe(5);
@@ -655,22 +533,6 @@ describe("a manifest that is too large for its op", () => {
     return cluster;
   }
 
-  test("comes from the one node that can send it, however many nearer ones lack it", async () => {
-    const cluster = await startNumbered({ nodes: 11 });
-    const [author, holder] = [cluster.name(0), cluster.name(1)];
-    for (const other of cluster.names.slice(2)) {
-      cluster.network.cutOneWay(author, other, ["blobs"]);
-      cluster.network.set(holder, other, { latencyMs: 200 });
-    }
-    await cluster.world.runFor(60_000);
-
-    await pushAt(cluster, 0, LARGE);
-    await cluster.world.runFor(60_000);
-
-    expect(await cluster.world.run(cluster.node(10).metadata.reader.content(LARGE.digest))).toBeDefined();
-    await cluster.stopAll();
-  });
-
   async function* flipped(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
     for await (const chunk of chunks) yield chunk.with(0, (chunk[0] ?? 0) ^ 1);
   }
@@ -700,18 +562,6 @@ describe("a manifest that is too large for its op", () => {
     expect(await shown(cluster)).toEqual([LARGE.digest, LARGE.digest, LARGE.digest]);
     const counted = cluster.node(2).telemetry.read("meridian_blob_mismatches_total", { source: "r-n1" });
     expect(counted > 0).toBe(isMismatch);
-    await end(cluster);
-  });
-
-  test("arrives over a link that takes a minute for it", async () => {
-    const cluster = await startNumbered({ nodes: 2 });
-    const huge = imageNamed("huge", { annotations: { filling: "x".repeat(600_000) } });
-    cluster.network.set(cluster.name(0), cluster.name(1), { bytesPerSecond: 10_000 });
-
-    await pushAt(cluster, 0, huge);
-    await cluster.world.runFor(70_000);
-
-    expect(await shown(cluster)).toEqual([huge.digest, huge.digest]);
     await end(cluster);
   });
 

@@ -48,7 +48,7 @@ const BASIC = [
   "simulation/runner/first-seeds",
   "simulation/security/gate",
   "simulation/space/margin",
-  "simulation/upstreams/{manifests,prune}",
+  "simulation/upstreams/manifests",
   "e2e/readme",
 ];
 
@@ -58,8 +58,6 @@ const NOT_BASIC = [
   "contract/{disk,journal-files,row-store}",
   "property/{metadata-convergence,policy-work}",
   "storage/kv/journal-crashes",
-  "storage/uploads/upload-interleavings",
-  "unit/http/response/body-writer",
   "unit/http/server/fast-path",
   "unit/platform/data-directory/data-directory",
   "unit/platform/staging/staging-writer",
@@ -68,6 +66,7 @@ const NOT_BASIC = [
 /**
  * What does not fit the gate's budget. The gate keeps a real test of each promise in the README, which `suites.test.ts`
  * lists, an upgrade of two nodes, and before other tests those that guard against lost data and leaks.
+ * A file named `…-cases` has the rarer cases of a file that is in the gate.
  */
 const SLOW = [
   "containers/{docker-build,in-use-hosts,three-regions}",
@@ -111,23 +110,40 @@ const SLOW = [
   "integration/upstreams/{cached-blobs,edge-reports,follow-meridian,hub-ranges}",
   "registry-api/{long-lists,three-nodes}",
   "registry-api/hostile/{advisories,bodies,limits,many,no-effect,slow,wire-limits}",
-  "simulation/accounts/{admission,seeds}",
-  "simulation/bucket/{copied-directory,duplicates,seeds,truth}",
+  "simulation/accounts/{admission,issuer-outage,people,seeds}",
+  "simulation/blobs/{batches,broken-link-cases,build-cache,fetch-ahead,five-hours,inner-ranges,interrupted-copies}",
+  "simulation/blobs/{long-links,parallel-ranges,resume,seeds,slow-bucket,traffic,transfers}",
+  "simulation/bucket/{copied-directory,duplicates,reclaim-cases,retention-policy,seeds,source-cases,succession,truth}",
+  "simulation/deadlines/{backups,long-waits}",
+  "simulation/events/webhook-answers",
+  "simulation/exports/late-writes",
   "simulation/feed/rows-read",
-  "simulation/gc/{clock-jumps,purge,readmission}",
-  "simulation/health/{dialability,every-method}",
-  "simulation/membership/{drill-seeds,leaving,members,region-health}",
+  "simulation/gc/{absent-member-cases,away-seeds,clock-jumps,collection-cases,forget-deletes-cases,forget-reports}",
+  "simulation/gc/{churn,purge,readmission,tombstone-cost,usage-totals}",
+  "simulation/health/{alerts-end,dialability,every-method,in-use}",
+  "simulation/membership/{cluster-view,drill-lease-cases,drill-seeds,isolated-node,leaving,members,region-health}",
   "simulation/placement/{attachment-concern,auto,census,early-copy,head-first,leaving,paced-upload,spreading,stalled-copier,unavailable-blobs}",
+  "simulation/placement/{cheap-copies,concern-round-trips,joining,pacing,platform-waits,platforms,progress}",
+  "simulation/placement/{region-outages,repair-after,restarted-streamer,throughput}",
+  "simulation/policy/{planned-month,upstream-rules}",
   "simulation/policy/{first-catch-up,in-use,in-use-edges,in-use-seeds,in-use-unlisted,overruled-deletes,quota-totals,retention-pulls,wait-leases}",
-  "simulation/region/seeds",
+  "simulation/region/{majority-cases,release-seeds,seeds}",
+  "simulation/region-loss/image-check",
+  "simulation/replication/{clean-restart,former-logs,replication-cases}",
   "simulation/replication/{anti-entropy,many-origins,replication-schedules,sealed-origins,spread,tag-histories}",
   "simulation/runner/{crash-sweep,false-alarms,kept-stories,planted-bugs,process-faults,seeds,shrink,stories,worker-pool}",
-  "simulation/security/{first-scan,scan-again,scanning,verdicts}",
-  "simulation/space/{abandoned-uploads,upload-quotas}",
+  "simulation/security/{first-scan,scan-again,scan-backlog,scanning,verdicts}",
+  "simulation/space/{abandoned-uploads,reservations,upload-quotas}",
   "simulation/upstreams/{blob-transfers,edge,edge-reports,edge-seeds,follow,hub-pieces,moved-tags,peer-routes}",
   "simulation/upstreams/{deleted-images,delta-queue,delta-races,deltas,seeds,shared-layers,wanted-images,whole-images}",
+  "simulation/upstreams/{forgotten-deletes,heads,slow-upstream}",
   "storage/kv/damaged-store",
+  "storage/uploads/upload-interleavings",
   "torture/{corruption,exhaustion,kill-control,lost-sectors,power-cut,sweep,sync-order}",
+  "unit/cli/lab/load",
+  "unit/http/response/body-writer",
+  "unit/http/server/slow-reader",
+  "unit/platform/bucket/read-object",
 ];
 
 /** Tests of connections, which run twice more over TLS: without and with TLS threads. See `../transport.ts`. */
@@ -137,7 +153,7 @@ const OVER_TLS = {
     "integration/tls/{certificates,ciphers,proxies}",
     "registry-api/hostile/{bodies,framing,heads,slow,wire-limits}",
     "unit/http/limits/floods",
-    "unit/http/server/{client-hello,fast-path,wire}",
+    "unit/http/server/{client-hello,fast-path,slow-reader,wire}",
   ],
 };
 

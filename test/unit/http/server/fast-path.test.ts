@@ -1,8 +1,6 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import type { Socket } from "node:net";
-import { Writable } from "node:stream";
-import { pipeline } from "node:stream/promises";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { describe, expect, test } from "vitest";
@@ -10,39 +8,18 @@ import { UNSENT_RESPONSES_MAX } from "../../../../nodes/http/server/fast-path.ts
 import { digestOf } from "../../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../../shared/oci/media-types.ts";
 import { unawaited } from "../../../../shared/unawaited.ts";
-import { fixReceiveBuffer, narrowListener } from "../../../support/clients/narrow-socket.ts";
+import { narrowListener } from "../../../support/clients/narrow-socket.ts";
 import { field, RawConnection, type RawReply, requestHead } from "../../../support/clients/raw-http.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { CERTIFICATE, SELF_SIGNED } from "../../../support/fixtures/tls-server.ts";
 import { needs } from "../../../support/runner/requirements.ts";
-import { connectTo } from "../../../support/transport.ts";
 import { type ListeningNode, listen } from "../listening-node.ts";
+import { ask, exchange, KIB } from "./cached-reads.ts";
 
-const KIB = 1024;
 /** Long enough for a write to reach a TLS thread and be reported back on a busy machine. */
 const IDLE_MS = 500;
 const SMALL = Buffer.alloc(4 * KIB, "small");
 const CONFIG = Buffer.from("{}");
-
-async function ask(
-  node: ListeningNode,
-  method: string,
-  target: string,
-  headers: readonly string[] = [],
-): Promise<RawReply> {
-  return await exchange(node, method, requestHead(method, target, headers));
-}
-
-/** Also waits for the log: a client may have its answer before a TLS thread has reported it as sent. */
-async function exchange({ port, telemetry }: ListeningNode, method: string, request: string): Promise<RawReply> {
-  const logged = (): number => telemetry.logs.filter(({ event }) => event === "request").length;
-  const before = logged();
-  using connection = await RawConnection.open(port);
-  await connection.write(request);
-  const reply = await connection.reply(method);
-  await expect.poll(logged).toBeGreaterThan(before);
-  return reply;
-}
 
 /** Returns an answer without the headers that always differ. */
 function comparable({ status, fields, body }: RawReply): unknown {
@@ -237,36 +214,6 @@ describe("pipelined reads", () => {
 
     const begun = node.telemetry.logs.filter(({ event }) => event === "request").length - 2;
     expect(begun).toBeLessThan(90);
-  });
-
-  test("reach a slow client complete", needs("linux"), async () => {
-    const idleMs = 1_000;
-    await using node = await listen({ idleMs });
-    const blob = await node.push("team/app", Buffer.alloc(1_000_000, "x"));
-    for (let read = 0; read < 2; read += 1) await ask(node, "GET", blob);
-    narrowListener(node.port, 32 * KIB);
-    const { socket: reader, tcp } = await connectTo(node.port);
-    fixReceiveBuffer(tcp, 64 * KIB);
-    const startedMs = performance.now();
-
-    // The second answer takes longer than a reader may be idle, but this reader is never idle.
-    const wait = JSON.stringify({ image: "team/app:v1", regions: "all", level: "known", timeoutMs: 2 * idleMs });
-    const headers = [`Content-Length: ${wait.length}`, "Connection: close"];
-    reader.write(`${requestHead("GET", blob)}${requestHead("POST", "/api/v1/wait", headers)}${wait}`);
-    let answers = "";
-    // Iterating over the socket would take all that it has buffered at once, and then pause for that long.
-    const slowly = new Writable({
-      highWaterMark: 1,
-      write(chunk: Buffer, _encoding, done) {
-        answers += chunk.toString("latin1");
-        setTimeout(done, ((idleMs / 4) * chunk.length) / (64 * KIB));
-      },
-    });
-    await pipeline(reader, slowly);
-
-    expect(answers.match(/HTTP\/1\.1 \d+/g)).toEqual(["HTTP/1.1 200", "HTTP/1.1 200"]);
-    expect(answers.match(/x{1000000}/)).not.toBeNull();
-    expect(performance.now() - startedMs).toBeGreaterThan(3 * idleMs);
   });
 
   test(
