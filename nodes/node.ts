@@ -40,7 +40,7 @@ export type Node = {
   readonly peerService: PeerService;
   readonly health: () => Health;
   /** Lets other code of this process that uses the same disk fence the node (stop its writes), or check for that. */
-  readonly writes: Pick<Metadata, "fence" | "fenceReason">;
+  readonly writes: Pick<Metadata, "fence" | "fenceReason" | "lastHlc">;
   /** Lets code outside the node schedule periodic work on its workers. */
   readonly workers: Pick<Workers, "every">;
   readonly isEvicted: Membership["isEvicted"];

@@ -1,11 +1,12 @@
 /**
  * Checks the part of I19 that concerns writes: once all is healed and each node has had time to ask the others, a node
  * refuses writes exactly when its clock is wrong. The checker knows which clocks are wrong, because it knows the true
- * time.
+ * time. Once all clocks are corrected, no node's timestamps stay ahead.
  */
 
 import type { Node } from "../../nodes/node.ts";
-import { CLOCK_EARLIEST_MS, CLOCK_OFFSET_REFUSED_MS } from "../../shared/limits.ts";
+import { wallMsOf } from "../../shared/crdt/hlc.ts";
+import { CLOCK_EARLIEST_MS, CLOCK_OFFSET_REFUSED_MS, HLC_AHEAD_MS_MAX } from "../../shared/limits.ts";
 import type { NodeHost } from "../host/node-host.ts";
 
 /** Accuracy with which nodes can compare their clocks: the latencies of the two directions may differ this much. */
@@ -22,6 +23,17 @@ export function clocksMisjudged(hosts: readonly ClockHost[]): readonly string[] 
     if (host.node === undefined || isWrong === undefined || isWrong === isHeld) return [];
     const what = isWrong ? "is wrong, and it takes writes" : "is right, and it takes none";
     return [`the clock of ${host.name} ${what}`];
+  });
+}
+
+/** Describes each node whose next write would be dated ahead of its clock. A minority cannot know the right time. */
+export function timestampsAhead(hosts: readonly NodeHost[]): readonly string[] {
+  if (2 * hosts.filter(({ node }) => node !== undefined).length <= hosts.length) return [];
+  return hosts.flatMap(({ name, node, clock }) => {
+    const aheadMs = node === undefined ? 0 : wallMsOf(node.writes.lastHlc) - clock.wallMs();
+    return aheadMs > HLC_AHEAD_MS_MAX
+      ? `the timestamps of ${name} stay ${aheadMs} ms ahead of its corrected clock`
+      : [];
   });
 }
 

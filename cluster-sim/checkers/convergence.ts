@@ -230,7 +230,10 @@ export class Convergence {
     for (const key of oracle.tagKeys().filter((one) => oracle.movesOf(one).length > 0)) {
       const moves = await node.operations.listHistory(key.repo, key.tag);
       const told = new Set(moves.map(({ at }) => at));
-      const oldest = moves.length < TAG_HISTORY_MOVES_MAX ? undefined : moves.at(-1)?.at;
+      const oldest =
+        moves.length < TAG_HISTORY_MOVES_MAX
+          ? undefined
+          : moves.map(({ at }) => at).reduce((left, right) => (left < right ? left : right));
       const standing = new Set(oracle.register(key).versions.map(({ dot }) => nameOf(dot)));
       for (const { version } of oracle.movesOf(key)) {
         const isOwn = version.dot.origin === node.self.origin || standing.has(nameOf(version.dot));

@@ -49,7 +49,8 @@ async function faultsIn(deps: TagHistoriesDeps): Promise<readonly string[]> {
         [at, author.node, to, ...(forgotten.length === 0 ? [from, outcome] : [])].join(" "),
       );
       first ??= { name, lines };
-      const fault = differenceOf(lines, first) ?? faultOf(deps, key, moves);
+      const fault =
+        differenceOf(lines, first) ?? disorderOf(deps, key, moves) ?? faultOf(deps, key, byTimestamp(moves));
       if (fault !== undefined) faults.push(`${name}: the history of ${keyNameOf(key)} ${fault}`);
     }
   }
@@ -62,6 +63,24 @@ function differenceOf(lines: readonly string[], other: Shown): string | undefine
     return `has ${lines[at] ?? "nothing"} as move ${at}, where ${other.name} has ${other.lines[at] ?? "nothing"}`;
   }
   return undefined;
+}
+
+function byTimestamp(moves: Moves): Moves {
+  return moves.toSorted((left, right) => Number(right.at - left.at));
+}
+
+/** Finds a move that is listed as older than one that it had seen, whatever the clocks said. */
+function disorderOf({ oracle, hasLost }: TagHistoriesDeps, key: TagKey, moves: Moves): string | undefined {
+  // The moves that outlive a disk may overstate what they had seen.
+  if (hasLost) return undefined;
+  const all = oracle.writesTo(key);
+  const writes = moves.flatMap(
+    ({ at, author }) => all.find(({ version }) => version.hlc === at && version.author.node === author.node) ?? [],
+  );
+  const misplaced = writes.find((write, index) =>
+    writes.slice(0, index).some((newer) => newer !== write && hasSeen(write, newer.version.dot)),
+  );
+  return misplaced && `lists ${nameOf(misplaced.version.dot)} before a move that it had seen`;
 }
 
 function faultOf({ oracle, hasLost }: TagHistoriesDeps, key: TagKey, moves: Moves): string | undefined {

@@ -305,7 +305,9 @@ export class Oracle {
     const later = this.linked()
       .filter((key) => key.repo === repo)
       .flatMap((key) => this.register(key).versions)
-      .filter(({ hlc, dot }) => hlc > mark.hlc || (hlc === mark.hlc && compareDots(dot, mark.dot) > 0))
+      .filter(({ hlc, dot }) =>
+        dot.origin === mark.dot.origin || hlc === mark.hlc ? compareDots(dot, mark.dot) > 0 : hlc > mark.hlc,
+      )
       .flatMap(({ dot }) => this.at(dot) ?? []);
     if (later.some(({ bytes }) => Buffer.from(bytes).includes(digest))) return false;
     return later.every(({ bytes }) => decodeOp(bytes).content !== undefined) ? true : undefined;

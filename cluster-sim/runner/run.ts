@@ -22,7 +22,7 @@ import { AutoRun } from "../auto/auto-run.ts";
 import { AwayRun } from "../away/away-run.ts";
 import { BucketRun } from "../bucket/bucket-run.ts";
 import { AuditSilence } from "../checkers/audit-silence.ts";
-import { clocksMisjudged, correctClocks } from "../checkers/clocks.ts";
+import { clocksMisjudged, correctClocks, timestampsAhead } from "../checkers/clocks.ts";
 import { Convergence } from "../checkers/convergence.ts";
 import { Departures } from "../checkers/departures.ts";
 import { Durability } from "../checkers/durability.ts";
@@ -455,6 +455,7 @@ class Run {
     for (const host of this.#hosts.values()) await this.#world.run(this.#look(host));
     const watched = { world: this.#world, hosts: [...this.#hosts.values()], oracle: this.#oracle };
     await this.#world.run(checkTagHistories({ ...watched, findings: this.#findings, hasLost: this.#hasLost }));
+    await this.#world.run(this.#checkCorrectedClocks());
     await this.#stopAll();
     return agreedAfterMs;
   }
@@ -467,13 +468,22 @@ class Run {
     const hosts = [...this.#hosts.values()];
     const isRecalling = ({ node }: NodeHost): boolean =>
       node?.health().checks.some(({ name, isPassing }) => name === "identity" && !isPassing) === true;
-    // A node compares its clock with one peer for each probe. Their order is shuffled, so one may wait for two rounds.
-    const waitedMsMax = (2 * hosts.length + DOUBT_PERIODS_MAX) * PROBE_PERIOD_MS;
-    for (let waitedMs = 0; waitedMs < waitedMsMax; waitedMs += SLICE_MS) {
-      if (!hosts.some(isRecalling) && clocksMisjudged(hosts).length === 0) return;
-      await this.#world.delay(SLICE_MS);
-    }
+    await this.#awaitComparedClocks(() => !hosts.some(isRecalling) && clocksMisjudged(hosts).length === 0);
     for (const what of clocksMisjudged(hosts)) this.#findings.add("I19 clock", what);
+  }
+
+  /** Sets every clock to the true time. Nothing else may be needed for a node's writes to have that time again. */
+  async #checkCorrectedClocks(): Promise<void> {
+    const hosts = [...this.#hosts.values()];
+    for (const { clock } of hosts) clock.shift(-clock.aheadMs());
+    await this.#awaitComparedClocks(() => timestampsAhead(hosts).length === 0);
+    for (const what of timestampsAhead(hosts)) this.#findings.add("I19 clock", what);
+  }
+
+  async #awaitComparedClocks(isDone: () => boolean): Promise<void> {
+    // A node compares its clock with one peer for each probe. Their order is shuffled, so one may wait for two rounds.
+    const waitedMsMax = (2 * this.#hosts.size + DOUBT_PERIODS_MAX) * PROBE_PERIOD_MS;
+    for (let waitedMs = 0; waitedMs < waitedMsMax && !isDone(); waitedMs += SLICE_MS) await this.#world.delay(SLICE_MS);
   }
 
   #isClean(): boolean {

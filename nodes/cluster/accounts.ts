@@ -34,6 +34,7 @@ import { Inspector } from "./admission/inspector.ts";
 import { JoinDomain } from "./admission/join-domain.ts";
 import type { UntrustedNodes } from "./admission/untrusted-nodes.ts";
 import type { HealthCheck } from "./health/health-checks.ts";
+import type { WatchClock } from "./health/watch-clock.ts";
 import type { Membership } from "./membership/membership.ts";
 import { otherMembers } from "./membership/other-members.ts";
 import type { PeerDirectory } from "./membership/peer-directory.ts";
@@ -52,6 +53,7 @@ export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetr
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly ageClock: AgeClock;
+  readonly watchClock: Pick<WatchClock, "clusterTime">;
   readonly enforcement: Enforcement;
   readonly untrustedNodes: UntrustedNodes;
   readonly restored: RestoredNode;

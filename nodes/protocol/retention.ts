@@ -8,6 +8,7 @@
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import { nextHlc, wallMsOf } from "../../shared/crdt/hlc.ts";
 import type { Dot } from "../../shared/crdt/version-vector.ts";
+import { isFutureDated } from "../../shared/future-dated.ts";
 import { WAIT_LEASE_MS } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
@@ -26,6 +27,8 @@ export type TagFacts = {
   readonly digest: Digest;
   /** Whether an import set the tag. Its timestamp then says nothing about the age of the build. */
   readonly isImported?: boolean;
+  /** Whether its node has since set a tag with an earlier timestamp, so that one of the two is from a wrong clock. */
+  readonly isOutOfOrder?: boolean;
 };
 
 export type ManifestFacts = {
@@ -309,7 +312,7 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
     if (rule?.keep === undefined) continue;
     const { keep } = rule;
     const isKeptByName = (tag: Tag): boolean => keep.tags.some((glob) => glob.matches(tag));
-    const rankings = rankingsOf(own);
+    const rankings = rankingsOf(own, ages.nowMs);
     const last = new Set(rankings.flatMap((ranked) => ranked.slice(0, keep.last)));
     const images = new Set(
       rankings.flatMap((ranked) => [...newestImages(ranked, manifests, keep.images ?? 0, isKeptByName)]),
@@ -332,10 +335,25 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
 /**
  * A tag stays if it is among the newest of all tags, or of those that clients have pushed. So an import of old builds
  * displaces no client's tag. Ranking imports last would instead expire at once those of a registry that is still in use.
+ * Likewise, a tag that a wrong clock may have dated too late keeps its own place, and takes no other's.
  */
-function rankingsOf(newestFirst: readonly TagFacts[]): readonly (readonly TagFacts[])[] {
-  const pushed = newestFirst.filter(({ isImported }) => isImported !== true);
-  return pushed.length === newestFirst.length ? [newestFirst] : [newestFirst, pushed];
+function rankingsOf(newestFirst: readonly TagFacts[], nowMs: number): readonly (readonly TagFacts[])[] {
+  const withAndWithout = (tags: readonly TagFacts[], isDoubtful: (tag: TagFacts) => boolean) =>
+    tags.some(isDoubtful) ? [tags, tags.filter((tag) => !isDoubtful(tag))] : [tags];
+  return withAndWithout(newestFirst, ({ isImported }) => isImported === true).flatMap((tags) =>
+    withAndWithout(tags, ({ isOutOfOrder, hlc }) => isOutOfOrder === true || isFutureDated(wallMsOf(hlc), nowMs)),
+  );
+}
+
+/** Sets `isOutOfOrder`. The timestamps must be those of the writes that the dots name. */
+export function markOutOfOrder(tags: readonly TagFacts[]): readonly TagFacts[] {
+  const earliestSince = new Map<Dot["origin"], Hlc>();
+  const marked = new Set<TagFacts>();
+  for (const one of tags.toSorted((left, right) => right.dot.seq - left.dot.seq)) {
+    if (one.hlc > (earliestSince.get(one.dot.origin) ?? one.hlc)) marked.add(one);
+    else earliestSince.set(one.dot.origin, one.hlc);
+  }
+  return tags.map((one) => (marked.has(one) ? { ...one, isOutOfOrder: true } : one));
 }
 
 /**

@@ -234,7 +234,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
 async function openRules(lower: Awaited<ReturnType<typeof openStorage>>) {
   const { config, runtime, storage } = lower;
   const policy = await openPolicyView(storage.metadata, runtime.telemetry, config.follow && hubRule(config.follow));
-  const inUse = await InUseLists.open(storage.metadata);
+  const inUse = await InUseLists.open(storage.metadata, runtime.clock);
   return { ...lower, policy, addedKeys: lower.tunables.addedKeys ?? ADDED_KEYS, inUse };
 }
 
@@ -357,6 +357,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     peers,
     ownInfo,
     httpFetch,
+    watchClock,
   });
   addFinishRestore({ ...core, ...access, signingKeys: accounts.signingKeys });
   const upstreamAccess = new UpstreamAccess({ ...core, isRescue, upstreams });

@@ -4,9 +4,11 @@
  * They are computed here, and not by jose, because WebCrypto runs on libuv's thread pool. A disk that hangs takes all
  * threads of that pool, and nobody could then log in to ask the node what is wrong.
  */
+
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
+import { isFutureDated } from "../future-dated.ts";
 import { invariant } from "../invariant.ts";
 import type { SigningKey } from "./account.ts";
 
@@ -51,6 +53,8 @@ export function verifyJwt(token: string, { keys, cluster, nowMs }: TokenContext)
   const claims = decode(body);
   if (!Check(CLAIMS, claims) || claims.aud !== cluster) return undefined;
   if (claims.exp * 1000 <= nowMs || (claims.nbf ?? 0) * 1000 > nowMs) return undefined;
+  // A token from a clock that was ahead would otherwise be valid for as much longer.
+  if (isFutureDated((claims.iat ?? 0) * 1000, nowMs)) return undefined;
   return { claims, keyId: key.id, expiresMs: claims.exp * 1000 };
 }
 

@@ -250,6 +250,12 @@ export function isLater(left: Version, right: Version): boolean {
   return byDot(left, right) > 0;
 }
 
+/** Compares writes of different registers. One origin's are numbered in order, even if its clock was set back. */
+export function isWrittenAfter(left: Version, right: Version): boolean {
+  const isComparable = left.dot.origin === right.dot.origin && rankOf(left) === rankOf(right);
+  return isComparable ? left.dot.seq > right.dot.seq : isLater(left, right);
+}
+
 /** A tag cached from an upstream loses to a concurrent client write, which the cache would not have overwritten. */
 function rankOf(version: Version): number {
   if (isRetentionDelete(version)) return 0;

@@ -2,6 +2,7 @@
  * Records the logout of a token or session, and erases the record after it has expired. A login by single sign-on is
  * stored itself, and `person-logins.ts` ends it.
  */
+
 import {
   ENDED_TOKENS,
   ENDED_TOKENS_MAX,
@@ -14,12 +15,17 @@ import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
+import type { WatchClock } from "../health/watch-clock.ts";
 
 /** A record outlasts its token, for members whose clocks are behind, and for a session's last bearer token. */
 const KEPT_AFTER_EXPIRY_MS = 60 * 60_000;
 const ERASE_BATCH_SIZE = 100;
 
-type Deps = { readonly metadata: Metadata; readonly ageClock: AgeClock };
+type Deps = {
+  readonly metadata: Metadata;
+  readonly ageClock: AgeClock;
+  readonly watchClock: Pick<WatchClock, "clusterTime">;
+};
 
 export class EndedTokens {
   readonly #deps: Deps;
@@ -83,9 +89,14 @@ export class EndedTokens {
     return endedTokensIn(await transaction.document(ENDED_TOKENS, account)).filter((token) => !isExpired(token));
   }
 
-  /** Uses `ageClock`, which resists clock jumps: an erasure replicates, and would make the token valid at every node. */
+  /**
+   * An erasure replicates, and would make the token valid at every node. `ageClock` resists a jump of this clock, but
+   * in time believes it, so the token must have expired by the cluster's time too.
+   */
   #expiryPredicate(): (token: EndedToken) => boolean {
     const ages = this.#deps.ageClock.now();
-    return ({ endedMs, expiresMs }) => ages.hasAge(endedMs, expiresMs - endedMs + KEPT_AFTER_EXPIRY_MS);
+    const { wallMs } = this.#deps.watchClock.clusterTime();
+    return ({ endedMs, expiresMs }) =>
+      expiresMs + KEPT_AFTER_EXPIRY_MS <= wallMs && ages.hasAge(endedMs, expiresMs - endedMs + KEPT_AFTER_EXPIRY_MS);
   }
 }

@@ -6,6 +6,7 @@
  * Each login stores its own expiry, which a later change of `auth.sso` does not move. A node that cannot write, as on a
  * full disk, starts no login, but accepts the existing ones.
  */
+
 import {
   confirmationId,
   PEOPLE,
@@ -19,13 +20,15 @@ import { ssoUserName } from "../../../shared/auth/person-name.ts";
 import { type AccountRemoval, REMOVALS, seenRemovals } from "../../../shared/auth/removal.ts";
 import { isSeen, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import type { ClusterDocument } from "../../../shared/crdt/document.ts";
-import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { isFutureDated } from "../../../shared/future-dated.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
+import type { WatchClock } from "../health/watch-clock.ts";
 import type { AccountDirectory } from "./account-directory.ts";
 import type { AuditLog } from "./audit-log.ts";
 
@@ -52,12 +55,15 @@ type LoginOptions = Pick<SsoLogin, "expiresMs" | "keyId" | "label" | "hasMetRequ
 type Deps = Pick<Ports, "clock" | "timers" | "random"> & {
   readonly metadata: Metadata;
   readonly ageClock: AgeClock;
+  readonly watchClock: Pick<WatchClock, "clusterTime">;
   readonly directory: AccountDirectory;
   readonly auditLog: AuditLog;
 };
 
 export class PersonLogins {
   readonly #deps: Deps;
+  /** When a login first met each future-dated removal. That stands in for its date, which would lock the person out. */
+  readonly #noticedMs = new Map<Hlc, number>();
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -73,7 +79,7 @@ export class PersonLogins {
     const nowMs = clock.wallMs();
 
     const { token } = await metadata.transact(name, async (transaction) => {
-      expectNoRemovalSince(begunMs, [
+      this.#expectNoRemovalSince(begunMs, [
         await transaction.document(REMOVALS, name),
         ...directory.removalsOfPerson(personId),
       ]);
@@ -116,8 +122,10 @@ export class PersonLogins {
     if (first === undefined) return undefined;
     if (confirmations.some(({ isEnded }) => isEnded === true)) throw codeUsedError();
     const { name, id, startedMs, hasMetRequire = false } = first;
+    // `startedMs` never goes back, so it stays ahead after a login at a clock that was.
+    const expiresMs = Math.min(startedMs, clock.wallMs()) + sessionMs;
     // The ID is deterministic, so that two nodes that redeem the request concurrently record the same login.
-    const login = { id: request, startedMs, expiresMs: startedMs + sessionMs, hasMetRequire, ...options };
+    const login = { id: request, startedMs, expiresMs, hasMetRequire, ...options };
     const { token } = await metadata.transact(name, async (transaction) => {
       const { person, after } = await this.#read(transaction, name);
       if (person?.logins.some((one) => one.id === id && one.isEnded !== true) !== true) throw codeUsedError();
@@ -176,10 +184,27 @@ export class PersonLogins {
     return due.length > ERASE_BATCH_SIZE;
   }
 
-  /** Uses `ageClock`, which resists clock jumps: a wrong wall clock may refuse a login, but must not erase it. */
+  /**
+   * Refuses a login that began before the person's account was removed. A provider may honour an authorization code that
+   * was confirmed before it blocked the person, and Dex does so more than once.
+   */
+  #expectNoRemovalSince(begunMs: number, removals: readonly ClusterDocument<AccountRemoval>[]): void {
+    const nowMs = this.#deps.clock.wallMs();
+    const removedMs = removals
+      .flatMap(({ versions }) => versions)
+      .map(({ hlc }) =>
+        isFutureDated(wallMsOf(hlc), nowMs) ? this.#noticedMs.getOrInsert(hlc, nowMs) : wallMsOf(hlc),
+      );
+    if (removedMs.every((atMs) => atMs <= begunMs)) return;
+    const message = "your account was removed after this login began";
+    throw new RegistryError("DENIED", { hint: "log in again" }, { message });
+  }
+
+  /** A wrong wall clock may refuse a login, but must not erase it, so `ageClock` and the cluster's time must agree. */
   #expiryPredicate(): (login: Person["logins"][number]) => boolean {
     const ages = this.#deps.ageClock.now();
-    return ({ startedMs, expiresMs }) => ages.hasAge(startedMs, expiresMs - startedMs);
+    const { wallMs } = this.#deps.watchClock.clusterTime();
+    return ({ startedMs, expiresMs }) => expiresMs <= wallMs && ages.hasAge(startedMs, expiresMs - startedMs);
   }
 
   /** Returns the browser confirmations of a CLI login. Two users can confirm one code at different nodes. */
@@ -221,14 +246,4 @@ function withEnded(person: Person, matches: (login: SsoLogin) => boolean): Perso
 function codeUsedError(): RegistryError {
   const message = "this code was used already";
   return new RegistryError("DENIED", { hint: "run the command again for a new code" }, { message });
-}
-
-/**
- * Refuses a login that began before the person's account was removed. A provider may honour an authorization code that
- * was confirmed before it blocked the person, and Dex does so more than once.
- */
-function expectNoRemovalSince(begunMs: number, removals: readonly ClusterDocument<AccountRemoval>[]): void {
-  if (removals.flatMap(({ versions }) => versions).every(({ hlc }) => wallMsOf(hlc) <= begunMs)) return;
-  const message = "your account was removed after this login began";
-  throw new RegistryError("DENIED", { hint: "log in again" }, { message });
 }

@@ -6,8 +6,10 @@
  * A time selects events by their arrival, so that those held up by a partition are not missed. But a new or restored node
  * receives the cluster's whole past at once, so events from before its start count by the time at which they happened.
  */
+
 import type { EventJson } from "../../../shared/api/events.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
+import { isFutureDated } from "../../../shared/future-dated.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { EventRow } from "../../storage/events/event-rows.ts";
 import type { EventStore } from "../../storage/events/event-store.ts";
@@ -94,6 +96,8 @@ async function resolveStart(
   const isExact = parts[1] === self.node && position <= (await store.positionAt(timeMs + 1));
   // A client at position 0 has received no event, so its cursor still has the time that it asked for.
   if (isExact) return { position, timeMs, fromMs: position === 0 ? timeMs : 0 };
+  // A future-dated cursor does not tell what its client has missed, and a repeated event is better than a lost one.
+  if (isFutureDated(timeMs, clock.wallMs())) return { position: 0, timeMs: 0, fromMs: 0 };
   const fromMs = timeMs - RESUME_OVERLAP_MS;
   return { position: await store.positionAt(fromMs), timeMs, fromMs };
 }

@@ -1,7 +1,9 @@
 /** Runs the background work of the event log: expiry, events about regions, and one worker per webhook. */
+
 import type { WebhookStatusJson } from "../../../shared/api/events.ts";
 import { type Bound, bind } from "../../../shared/bind.ts";
 import type { WebhookConfig } from "../../../shared/config/sections/webhooks.ts";
+import { isFutureDated } from "../../../shared/future-dated.ts";
 import { InvariantError, invariant } from "../../../shared/invariant.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { EVENT_RETENTION_MS } from "../../storage/events/event-rows.ts";
@@ -68,11 +70,12 @@ export class Events {
   async #expire(signal: AbortSignal): Promise<void> {
     const { metadata, ageClock } = this.#deps;
     if (metadata.fenceReason() !== undefined) return;
-    const limitMs = ageClock.now().cutoffMs(EVENT_RETENTION_MS);
+    const ages = ageClock.now();
+    const limitMs = ages.cutoffMs(EVENT_RETENTION_MS);
     for (let position = 0; !signal.aborted;) {
       const page = await this.store.after(position, position === 0 ? FIRST_PAGE_EVENTS : undefined);
       const expired = page.filter(({ recordedMs }) => recordedMs < limitMs);
-      const last = expired.at(-1);
+      const last = page.findLast(({ recordedMs }) => recordedMs < limitMs || isFutureDated(recordedMs, ages.nowMs));
       if (last === undefined) return;
       await metadata.transact(metadata.self.node, async ({ events }) => {
         for (const { seq } of expired) events.remove(seq);

@@ -4,6 +4,7 @@
  * becomes the floor, and after the next barrier its tombstones are removable.
  */
 
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import {
   FLOOR_ACTOR,
@@ -101,9 +102,11 @@ async function raiseTo(
   const { metadata, floor, clock, timers, workers, telemetry } = deps;
   if (floor.current()?.known.covers(known) === true || !settled.covers(known)) return;
   await expireUpstreamDeletes(metadata, known, scan, async () => await timers.sleep(RENEWAL_PAUSE_MS, workers.signal));
-  const { lastDeleteMs, needed } = await findCoveredTombstones(scan, metadata.reader, known);
-  if (lastDeleteMs === undefined) return;
-  for (const name of needed) await renewTombstone(deps, name);
+  const covered = await findCoveredTombstones(scan, metadata.reader, known);
+  if (covered.lastDeleteMs === undefined) return;
+  // Retention counts every untagged image from this time, which a future-dated delete must not postpone.
+  const lastDeleteMs = Math.min(covered.lastDeleteMs, Math.max(clock.wallMs(), wallMsOf(metadata.lastHlc)));
+  for (const name of covered.needed) await renewTombstone(deps, name);
   await writeFloor(deps, { removable: new VersionVector(), known, settled, lastDeleteMs, raisedMs: clock.wallMs() });
   telemetry.log("info", "raised the floor below which deletes are forgotten", {
     lastDelete: new Date(lastDeleteMs).toISOString(),

@@ -51,6 +51,6 @@ function testTokenExchange({ accounts, metadata, watchClock, clock }: SelfTestDe
   const atPeers = { ...atThisNode, nowMs: atThisNode.nowMs - aheadMs };
   const isAccepted = (issuer: TokenContext, checker: TokenContext): boolean =>
     verifyJwt(signJwt({}, issuer.nowMs + TOKEN_LIFETIME_MS_MIN, issuer), checker) !== undefined;
-  if (!isAccepted(atPeers, atThisNode)) throw new Error(describeOffset(aheadMs));
-  if (!isAccepted(atThisNode, atPeers)) throw new Error(`${describeOffset(aheadMs)}, so they refuse its tokens`);
+  if (isAccepted(atPeers, atThisNode) && isAccepted(atThisNode, atPeers)) return;
+  throw new Error(`${describeOffset(aheadMs)}, so they refuse each other's tokens`);
 }

@@ -12,8 +12,10 @@ import {
   listOfShard,
   shardNames,
 } from "../../../shared/crdt/in-use.ts";
+import { isFutureDated } from "../../../shared/future-dated.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import type { Clock } from "../../ports/clock.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
@@ -45,6 +47,7 @@ export type LastReport = {
 export type ImageUse = { readonly region: Region; readonly platforms: readonly string[] | undefined };
 
 export class InUseLists {
+  readonly #clock: Clock;
   readonly #shards: ViewOf<typeof IN_USE_SHARDS>;
   readonly #reports: ViewOf<typeof IN_USE_REPORTS>;
   readonly #contents = new Map<string, ListContents>();
@@ -52,7 +55,8 @@ export class InUseLists {
   /** Those of each list, as the listeners know them. */
   #platforms: ReadonlyMap<string, string | undefined> = new Map();
 
-  private constructor(shards: ViewOf<typeof IN_USE_SHARDS>, reports: ViewOf<typeof IN_USE_REPORTS>) {
+  private constructor(shards: ViewOf<typeof IN_USE_SHARDS>, reports: ViewOf<typeof IN_USE_REPORTS>, clock: Clock) {
+    this.#clock = clock;
     this.#shards = shards;
     this.#reports = reports;
     this.#reload(shards.all().map(({ name }) => name));
@@ -60,9 +64,9 @@ export class InUseLists {
     reports.onChange(() => this.#reload([]));
   }
 
-  static async open(metadata: Metadata): Promise<InUseLists> {
+  static async open(metadata: Metadata, clock: Clock): Promise<InUseLists> {
     const shards = await DocumentView.open(metadata, IN_USE_SHARDS);
-    return new InUseLists(shards, await DocumentView.open(metadata, IN_USE_REPORTS));
+    return new InUseLists(shards, await DocumentView.open(metadata, IN_USE_REPORTS), clock);
   }
 
   /** The lists that have images, by name. */
@@ -84,16 +88,22 @@ export class InUseLists {
     return winner?.value && { ...winner.value, platforms, atMs: wallMsOf(winner.hlc) };
   }
 
+  /** Returns the earliest time at which the list may last have been reported: 0 if a wrong clock has dated that. */
+  reportedMs(list: string): number | undefined {
+    const atMs = this.lastReport(list)?.atMs;
+    return atMs !== undefined && isFutureDated(atMs, this.#clock.wallMs()) ? 0 : atMs;
+  }
+
   /** Returns the list whose last report is the oldest. What was pulled since then may be running, and be in no list. */
   oldestReport(): { readonly list: string; readonly atMs: number } | undefined {
-    const reports = this.reported().map((list) => ({ list, atMs: this.lastReport(list)?.atMs }));
+    const reports = this.reported().map((list) => ({ list, atMs: this.reportedMs(list) }));
     return reports
       .flatMap(({ list, atMs }) => (atMs === undefined ? [] : { list, atMs }))
       .toSorted((left, right) => left.atMs - right.atMs)[0];
   }
 
   isSilent(list: string, nowMs: number): boolean {
-    return nowMs - (this.lastReport(list)?.atMs ?? nowMs) > SILENT_MS;
+    return nowMs - (this.reportedMs(list) ?? nowMs) > SILENT_MS;
   }
 
   /** Returns the repository's tags and digests that are in any list. */

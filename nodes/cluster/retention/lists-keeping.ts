@@ -31,7 +31,7 @@ export async function listsKeeping(
     const related = await withSharedPlatforms(graph, [digest, ...roots.map((root) => root.digest)]);
     const pulls = await askLastPulls(deps, repo, [...names, ...related.keys()], signal);
     for (const list of lists) {
-      const reportedMs = inUse.lastReport(list)?.atMs;
+      const reportedMs = inUse.reportedMs(list);
       const isListed = names.some((name) => inUse.contents.get(list)?.names.get(repo)?.has(name) === true);
       const isUsed = usedSinceReport({ manifests: related, reportedMs }, pulls);
       const isSpared = isListed || names.some(isUsed);

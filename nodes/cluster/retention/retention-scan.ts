@@ -338,8 +338,9 @@ export function pauseUntilReport(
   if (oldest === undefined) return undefined;
   const { list, atMs: reportedMs } = oldest;
   if (pulls.completeSinceMs >= reportedMs) {
+    const why = reportedMs === 0 ? "a wrong clock has dated" : "records of pulls were lost since";
     return {
-      cause: `records of pulls were lost since the last report of the list ${list}, so any image may be running`,
+      cause: `${why} the last report of the list ${list}, so any image may be running`,
       advice: `check its reporter, or remove it with meridian in-use rm ${list}`,
     };
   }

@@ -3,8 +3,10 @@
  * of those that are due, and the next to become due. When a scan outside the window is next, it refills from the
  * subscription's pending set, the stored list of all manifests that need a scan.
  */
+
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { ClusterMember } from "../../../shared/cluster/member.ts";
+import { isFutureDated } from "../../../shared/future-dated.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { isLimited, limitingRules } from "../../../shared/policy/evaluate.ts";
 import { fingerprintOf } from "../../../shared/policy/fingerprint.ts";
@@ -38,7 +40,7 @@ export type ScanQueueDeps = ScanImageDeps & {
   readonly windowScans: number | undefined;
 };
 
-/** `rank` is this node's position in the scanner order; `sinceMs` is when the job entered the window. */
+/** `rank` is this node's place among the scanners, `sinceMs` when the job entered the window. Times are monotonic. */
 type PlannedScan = { readonly job: ScanJob; readonly rank: number; readonly sinceMs: number; readonly dueMs: number };
 
 export class ScanQueue implements Worker {
@@ -72,7 +74,7 @@ export class ScanQueue implements Worker {
   /** Replaces what was planned for the manifest. */
   offer(name: ManifestName, job: ScanJob | undefined): void {
     const key = formatManifestName(name);
-    const planned = job && this.#plan(job, this.#find(key)?.sinceMs ?? this.#deps.clock.wallMs());
+    const planned = job && this.#plan(job, this.#find(key)?.sinceMs ?? this.#deps.clock.monotonicMs());
     this.#due.delete(key);
     this.#waiting.delete(key);
     if (planned !== undefined) this.#enqueue(planned);
@@ -99,14 +101,14 @@ export class ScanQueue implements Worker {
   async work(signal: AbortSignal): Promise<Progress> {
     const { metadata, clock, telemetry, concurrency } = this.#deps;
     this.#refreshScanners();
-    for (const planned of this.#waiting.upTo(clock.wallMs())) this.#enqueue(planned);
+    for (const planned of this.#waiting.upTo(clock.monotonicMs())) this.#enqueue(planned);
     while (this.#running.size < concurrency && !this.#isPaused && canKeepData(metadata)) {
       const next = this.#due.first(({ job }) => !this.#running.has(job.digest));
       if (next === undefined) break;
       this.#tasks.begin(async () => await this.#run(next.item, signal));
     }
     telemetry.set("meridian_scans_queued", NO_LABELS, this.backlog());
-    if (this.#due.hasDropped(this.#due.first()?.order) || this.#waiting.hasDropped(clock.wallMs())) this.#refill();
+    if (this.#due.hasDropped(this.#due.first()?.order) || this.#waiting.hasDropped(clock.monotonicMs())) this.#refill();
     return "idle";
   }
 
@@ -129,13 +131,13 @@ export class ScanQueue implements Worker {
       // Another node may have run the scan while it was queued.
       const job = await jobFor(metadata.reader, taken.job, this.#database.builtMs);
       const planned = job && this.#plan(job, taken.sinceMs);
-      if (planned === undefined || planned.dueMs > clock.wallMs()) postponed = planned;
+      if (planned === undefined || planned.dueMs > clock.monotonicMs()) postponed = planned;
       else if (planned.job.kind === "forget") await verdicts.forget(planned.job);
       else await scanImage(this.#deps, planned.job, this.#database, signal);
     } catch (error) {
       if (error instanceof InvariantError) throw error;
       if (!signal.aborted) telemetry.log("warn", "a scan is put off", { image: key, error });
-      postponed = { ...taken, dueMs: clock.wallMs() + RETRY_MS };
+      postponed = { ...taken, dueMs: clock.monotonicMs() + RETRY_MS };
     }
     if (postponed !== undefined && this.#find(key) === undefined) this.#enqueue(postponed);
     this.#running.delete(taken.job.digest);
@@ -143,13 +145,17 @@ export class ScanQueue implements Worker {
   }
 
   #plan(job: ScanJob, sinceMs: number): PlannedScan | undefined {
-    const { metadata, policy, timeoutMs } = this.#deps;
+    const { metadata, policy, clock, timeoutMs } = this.#deps;
     const scanners = scannersFor(this.#refreshScanners(), policy.current(), job.repo);
     const order = scanOrder(scanners, job, (region) => isLimited(policy.current(), job.repo, region));
     const rank = order.indexOf(metadata.self.node);
     const turnMs = job.isAwaited === true ? AWAITED_TAKEOVER_MS : TAKEOVER_TIMEOUTS * timeoutMs;
-    const takeoverMs = Math.max(sinceMs, job.notBeforeMs) + rank * turnMs;
-    return rank < 0 ? undefined : { job, rank, sinceMs, dueMs: rank === 0 ? job.notBeforeMs : takeoverMs };
+    const [nowMs, triedMs] = [clock.wallMs(), job.lastTriedMs ?? 0];
+    // The backoff after a future-dated failure counts from when this node learned of it.
+    const notBeforeMs =
+      job.notBeforeMs + (isFutureDated(triedMs, nowMs) ? sinceMs - triedMs : clock.monotonicMs() - nowMs);
+    const takeoverMs = Math.max(sinceMs, notBeforeMs) + rank * turnMs;
+    return rank < 0 ? undefined : { job, rank, sinceMs, dueMs: rank === 0 ? notBeforeMs : takeoverMs };
   }
 
   /** Returns the eligible scanners. Replans all scans if they, the database or the regions' bans and platforms have changed. */
@@ -179,7 +185,7 @@ export class ScanQueue implements Worker {
   #enqueue(planned: PlannedScan): void {
     const key = formatManifestName(planned.job);
     this.#waiting.delete(key);
-    if (planned.dueMs > this.#deps.clock.wallMs()) this.#waiting.set(key, planned, planned.dueMs);
+    if (planned.dueMs > this.#deps.clock.monotonicMs()) this.#waiting.set(key, planned, planned.dueMs);
     else this.#due.set(key, planned, orderOf(planned));
   }
 }

@@ -26,11 +26,13 @@
  * A node does not adopt a timestamp that is far ahead of its clock, so a delete can have seen a tag with a later one.
  * The tagger then overrides the delete once, and the deleter repeats it. The repeated delete stands.
  */
+
 import type { NodeIdentity, Origin } from "../../../shared/cluster/identity.ts";
+import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { READMISSIONS, readmissionsOf } from "../../../shared/crdt/readmissions.ts";
 import {
-  isLater,
   isRetentionDelete,
+  isWrittenAfter,
   latestFirst,
   type Register,
   type Version,
@@ -87,6 +89,8 @@ type Facts = ClusterState &
     /** This node's own delete of the part, if it made one. */
     readonly own: OwnDelete | undefined;
     readonly isSettled: boolean;
+    /** The hybrid clock. */
+    readonly latest: Hlc;
   };
 
 export async function evaluateDelete(
@@ -96,7 +100,8 @@ export async function evaluateDelete(
 ): Promise<DeleteDecision> {
   const register = await reader.register(pending.key);
   const isSettled = register.versions.every(({ dot }) => cluster.settled.includes(dot));
-  const facts = { ...cluster, ...pending, reader, register, isSettled, own: await ownDelete(reader.view, pending.key) };
+  const [own, latest] = [await ownDelete(reader.view, pending.key), await latestTimestamp(reader.view)];
+  const facts = { ...cluster, ...pending, reader, register, isSettled, own, latest };
   const isDeleted = winnerOf(register)?.value.kind === "removed";
 
   for (const tombstone of latestFirst(register).filter(isDelete)) {
@@ -131,15 +136,27 @@ async function findOverridingTags(
   return [...needs.values()];
 }
 
-function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: Version, need: TagDependency): boolean {
+function isProvenConcurrent(facts: Facts, tombstone: Version, need: TagDependency): boolean {
+  const { self, register, own } = facts;
   const { dot, hlc } = need.version;
   // A push writes its manifests just before its tag, so a deleter that missed the manifest has missed the tag.
   const hasMissedPush = register.versions.some(
     (link) => link.value.kind === "manifest" && link.dot.origin === dot.origin && link.dot.seq < dot.seq,
   );
   if (hasMissedPush && need.role === "root") return true;
-  if (tombstone.hlc < hlc) return dot.origin === self.origin && hlc <= arrived && !isRepeatedAfter(register, need);
+  if (isTaggedAfter(need, tombstone)) {
+    return dot.origin === self.origin && isBeforeArrival(facts, hlc) && !isRepeatedAfter(register, need);
+  }
   return own?.hlc === tombstone.hlc ? !deleteSawTag(own, need) : hasMissedPush;
+}
+
+function isTaggedAfter({ version: { dot, hlc } }: TagDependency, tombstone: Version): boolean {
+  return dot.origin === tombstone.dot.origin ? tombstone.dot.seq < dot.seq : tombstone.hlc < hlc;
+}
+
+/** `hlc` is that of a write of this node. One that is ahead of the hybrid clock was made before that stepped back. */
+function isBeforeArrival({ arrived, latest }: Facts, hlc: Hlc): boolean {
+  return hlc <= arrived || hlc > latest;
 }
 
 /** The deleter has closed its delete without waiting for an evicted tagger, whose origin may have changed since. */
@@ -165,7 +182,7 @@ function isRepeatedAfter({ versions, context }: Register, { version: { dot } }: 
 async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: TagDependency): Promise<boolean> {
   const { reader, own, judging, self } = facts;
   if (await wouldHavePrevented(facts, tombstone, need)) return true;
-  if (tombstone.hlc < need.version.hlc) {
+  if (isTaggedAfter(need, tombstone)) {
     // Only the deleter knows that the delete is recent: a newly joined node receives old deletes late too.
     const { author, dot } = need.version;
     if (own?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
@@ -219,17 +236,16 @@ async function isWronglyUndone(facts: Facts): Promise<boolean> {
 }
 
 /** Reports whether the repository has the part only because of repairs that a delete can undo, and not of a push. */
-async function isLinkedByRepairOnly({ reader, key, register, settled }: Facts): Promise<boolean> {
+async function isLinkedByRepairOnly({ reader, key, register, settled, latest }: Facts): Promise<boolean> {
   const winner = winnerOf(register);
   const links = winner?.value.kind === "removed" ? [] : register.versions.filter((one) => !isDelete(one));
   if (key.kind === "blob" && winner?.value.kind === "removed") {
     // Any later write of a manifest links its blobs again.
     for await (const digest of new RepositoryGraph(reader.view, key.repo).parentsOf(key.digest)) {
       const { versions } = await reader.register({ kind: "manifest", repo: key.repo, digest });
-      links.push(...versions.filter((one) => isLater(one, winner)));
+      links.push(...versions.filter((one) => isWrittenAfter(one, winner)));
     }
     // A link from a clock that is far ahead would be later than the repeated delete too, which would never end.
-    const latest = await latestTimestamp(reader.view);
     if (links.some(({ hlc }) => hlc > latest)) return false;
   }
   return links.length > 0 && links.every(({ author, dot }) => author.actor === REPAIR_ACTOR && settled.includes(dot));

@@ -61,7 +61,8 @@ export async function deleteBlob(
     // Write the tombstone even if one exists: a later manifest push may have linked the blob again implicitly.
     await transaction.set({ kind: "blob", repo, digest }, { kind: "removed" }, undefined, true);
     if (!(await transaction.linksBlob(repo, digest))) return;
-    const message = "a manifest that names this blob was pushed at a node whose clock is ahead; try again shortly";
+    const message =
+      "a manifest that names this blob was pushed at a node whose clock is or was ahead; try again shortly, or delete that manifest first";
     throw retryableError(message, { digest });
   });
   return token;

@@ -4,6 +4,7 @@
  *
  * If two issuers redeem tokens for one name concurrently, the later machine replaces the earlier.
  */
+
 import type {
   InvitationJson,
   InviteJson,
@@ -28,6 +29,8 @@ import { keyFingerprintOf, lifetimeMsOf } from "../../../shared/cluster/node-cer
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { refusesInvitations } from "../../../shared/config/sections/tls.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { isFutureDated } from "../../../shared/future-dated.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
@@ -236,7 +239,7 @@ export class Invitations {
       throw refusal(403, messageOf(cause), "copy the whole line that meridian members invite printed");
     }
     const id = hashSecret(text);
-    const { value: invitation } = await metadata.reader.document(INVITATIONS, id);
+    const { value: invitation, versions } = await metadata.reader.document(INVITATIONS, id);
     if (invitation === undefined) throw refusal(403, "this cluster does not know the token", INVITE_AGAIN);
     if (token.issuer !== config.node) {
       throw refusal(403, `only ${token.issuer} redeems this token`, "its advertise.registry must lead to it alone");
@@ -246,6 +249,9 @@ export class Invitations {
     }
     if (clock.wallMs() >= invitation.expiresMs) {
       throw refusal(403, `the token expired at ${new Date(invitation.expiresMs).toISOString()}`, INVITE_AGAIN);
+    }
+    if (versions.some(({ hlc }) => isFutureDated(wallMsOf(hlc), clock.wallMs()))) {
+      throw refusal(403, `the clock of ${config.node} was set back since it issued the token`, INVITE_AGAIN);
     }
     const { rights: permissions } = accounts.directory.current;
     if (!permissions.isClusterAdmin(invitation.author)) {

@@ -19,7 +19,13 @@ import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { cacheTag } from "../../../shared/policy/tag-cache.ts";
 import type { Ages } from "../../protocol/ages.ts";
-import { decideRetention, NO_PULLS, type RepositoryFacts, type TagFacts } from "../../protocol/retention.ts";
+import {
+  decideRetention,
+  markOutOfOrder,
+  NO_PULLS,
+  type RepositoryFacts,
+  type TagFacts,
+} from "../../protocol/retention.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import { readFloor } from "../registers/floor-rows.ts";
 import { readFormerTags, targetsOfMoves } from "../registers/former-tags.ts";
@@ -181,7 +187,7 @@ class RepositoryScan {
         else await this.#attach(subject, digest);
       }
     }
-    return tags;
+    return markOutOfOrder(tags);
   }
 
   async readFormerTags(policy: Policy): Promise<void> {

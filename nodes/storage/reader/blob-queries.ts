@@ -1,6 +1,6 @@
 /** Reads which blobs this node holds, and which repositories have them. The latter follows from their manifests. */
 
-import { type Author, isFromUpstream, isLater, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { type Author, isFromUpstream, isWrittenAfter, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { grantsBlobs, VERIFIED_BLOBS, verificationKeysFor } from "../../../shared/crdt/upstream-verification.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -178,7 +178,9 @@ export class BlobQueries extends ImageQueries {
 
   /** Reports whether a manifest that references the blob was pushed after the delete, by a node that had not seen it. */
   async #isReferencedAfter(removal: Version, repo: RepositoryName, digest: Digest): Promise<boolean> {
-    for await (const version of this.#referencingVersions(repo, digest)) if (isLater(version, removal)) return true;
+    for await (const version of this.#referencingVersions(repo, digest)) {
+      if (isWrittenAfter(version, removal)) return true;
+    }
     return false;
   }
 

@@ -35,6 +35,7 @@ import { decodeMove, encodeMove, type MoveRow, type TagRow } from "../schema/row
 import { appliedFloorIn } from "./floor-rows.ts";
 import { readGaps } from "./history-gaps.ts";
 import { type Coverage, gapsAmong } from "./missing-moves.ts";
+import { inCausalOrder } from "./move-order.ts";
 
 /** One move more than is shown, because it tells what the oldest shown one replaced. */
 const MOVES_KEPT = TAG_HISTORY_MOVES_MAX + 1;
@@ -55,7 +56,8 @@ export type CheckedMove = Move & { readonly followsGap: boolean };
 
 /** Returns the tag's latest moves, newest first. */
 export async function readHistory(view: View, name: TagName, row: TagRow): Promise<readonly Move[]> {
-  return movesIn(await readMoves(view, name, row), winnerOf(row.register)).slice(0, TAG_HISTORY_MOVES_MAX);
+  const moves = inCausalOrder(await readMoves(view, name, row));
+  return movesIn(moves, winnerOf(row.register)).slice(0, TAG_HISTORY_MOVES_MAX);
 }
 
 /** Like `readHistory`, for callers that must know where moves may be missing. */
@@ -69,7 +71,8 @@ export async function readCoverage(view: View): Promise<Coverage> {
   return { held: VersionVector.from(await readOrigins(view)), gaps: await readGaps(view) };
 }
 
-export function checkMoves(rows: readonly MoveRow[], row: TagRow, coverage: Coverage): readonly CheckedMove[] {
+export function checkMoves(stored: readonly MoveRow[], row: TagRow, coverage: Coverage): readonly CheckedMove[] {
+  const rows = inCausalOrder(stored);
   const gaps = gapsAmong(rows, row.register.context, coverage);
   return movesIn(rows, winnerOf(row.register))
     .slice(0, TAG_HISTORY_MOVES_MAX)
@@ -87,7 +90,7 @@ function isPredecessorTrimmed(rows: readonly MoveRow[], index: number): boolean 
   return !rows.slice(index + 1).some(({ dot }) => isCovered(dot, seen));
 }
 
-/** Returns the stored or implied moves, deduplicated and newest first. */
+/** Returns the stored or implied moves, deduplicated, the latest timestamp first. */
 export async function readMoves(view: View, { repo, tag }: TagName, row: TagRow): Promise<readonly MoveRow[]> {
   if (row.moves === 0) return impliedMoves(row);
   const stored = view.rows(keys.MOVES.under(repo, tag), { reverse: true });
@@ -199,8 +202,7 @@ function movesIn(rows: readonly MoveRow[], winner: Version | undefined): readonl
   };
   return rows.map((row, index) => {
     const { at, author, to } = row;
-    // With a skewed clock, a move's timestamp may be earlier than that of the move that it replaced.
-    const before = replaced[index] ?? rows.find(({ dot }) => row.seen !== undefined && isCovered(dot, row.seen));
+    const before = replaced[index];
     return { at, author, from: before === undefined ? row.from : before.to, to, outcome: outcomeOf(row, index) };
   });
 }

@@ -16,6 +16,7 @@ import {
 import { parseHostPort } from "../../../shared/host-port.ts";
 import { eventually } from "../../support/eventually.ts";
 import { reservedPort } from "../../support/reserved-port.ts";
+import { shiftClock } from "../../support/shifted-clock.ts";
 import {
   certificateAlertsAt,
   enroll,
@@ -65,6 +66,10 @@ test("a token survives a restart, works for one key, and is neither stored nor l
 test("bad tokens and requests are refused with their reasons, counted, and use nothing up", async () => {
   const [eu, other] = [await startFounder(), await startFounder()];
   const [expired, token, key] = [await invite(eu, "us-1 --expires 1ms"), await invite(eu, "us-1"), createKey()];
+  const misdated = await (async () => {
+    using _ = shiftClock(2 * 3_600_000);
+    return await invite(eu, "us-1");
+  })();
   const csr = await createCsr(key, "us-1");
   const unsigned = Buffer.from(csr.replaceAll(/-----.*-----/g, ""), "base64");
   unsigned.write("us-2", unsigned.indexOf("us-1"));
@@ -72,6 +77,7 @@ test("bad tokens and requests are refused with their reasons, counted, and use n
 
   for (const [change, reason] of [
     [{ token: expired }, "the token expired at"],
+    [{ token: misdated }, "was set back since it issued the token"],
     [{ token: token.slice(0, -5) }, "truncated"],
     [{ token: "hello" }, "not an invitation token"],
     [{ token: await invite(other, "us-1") }, "does not know the token"],

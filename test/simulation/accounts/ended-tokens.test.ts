@@ -44,6 +44,22 @@ test("a clock that jumps ahead erases no record, and the time that really passes
   for (const member of [eu, ap]) expect(endedAt(member, "token", "session")).toEqual(["session"]);
 });
 
+test("a node whose clock has long been ahead of the only other node's erases none of its records", async () => {
+  const { eu, ap, settle } = await startPair();
+  ap.clock.shift(1_000 * HOUR_MS);
+  // The node notices the jump now, and believes it after the hours that follow.
+  ap.parts.storage.ageClock.now();
+  for (const { clock } of [eu, ap]) clock.elapse(3 * HOUR_MS);
+  await settle();
+  await logOut(eu, "token");
+  await settle();
+
+  await ap.run(async ({ accounts }) => await accounts.endedTokens.eraseExpired());
+  await settle();
+
+  expect(endedAt(eu, "token")).toEqual(["token"]);
+});
+
 test("an account's logouts beyond the limit are refused until some expire, and none is forgotten", async () => {
   const { eu, ap, settle } = await startPair();
   await settle();

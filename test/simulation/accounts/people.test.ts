@@ -1,8 +1,11 @@
 import { expect, test } from "vitest";
 import type { RecordedLogin } from "../../../nodes/cluster/accounts/person-logins.ts";
 import { confirmationId, SSO_LOGINS_MAX } from "../../../shared/auth/person.ts";
+import { DAY_MS } from "../../../shared/units.ts";
 import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, credentialsOf } from "./secure-cluster.ts";
+
+const HOUR_MS = 3_600_000;
 
 async function start() {
   const cluster = await SimCluster.start(["eu-1", "ap-1"], { config: AUTH });
@@ -21,11 +24,17 @@ async function start() {
 
 async function logIn(
   member: Member,
-  { groups = ["team"], label = "alice", subject = "1", expiresMs = Number.MAX_SAFE_INTEGER } = {},
+  {
+    groups = ["team"],
+    label = "alice",
+    subject = "1",
+    expiresMs = Number.MAX_SAFE_INTEGER,
+    begunMs = Number.MAX_SAFE_INTEGER,
+  } = {},
 ) {
   const vouched = { issuer: "http://127.0.0.1", subject, label, groups };
   const keyId = accountsOf(member).directory.current.keys[0]?.id ?? "";
-  const terms = { begunMs: Number.MAX_SAFE_INTEGER, expiresMs, keyId };
+  const terms = { begunMs, expiresMs, keyId };
   return await member.run(async ({ accounts }) => await accounts.personLogins.start(vouched, terms));
 }
 
@@ -191,4 +200,50 @@ test.for(["eu-1", "ap-1"])("a code that two people confirm in a cut is used once
 
   for (const member of [eu, ap]) await expect(collect(member)).rejects.toThrow("used already");
   await expect(confirm(eu, "alice")).rejects.toThrow("used already");
+});
+
+test("a node whose clock has long been ahead of the only other node's erases none of its logins", async () => {
+  const { eu, ap, settle } = await start();
+  ap.clock.shift(365 * DAY_MS);
+  // The node notices the jump now, and believes it after the hours that follow.
+  ap.parts.storage.ageClock.now();
+  for (const { clock } of [eu, ap]) clock.elapse(2 * HOUR_MS);
+  await settle();
+  const login = await logIn(eu, { expiresMs: eu.clock.wallMs() + HOUR_MS });
+  await settle();
+
+  await ap.run(async ({ accounts }) => await accounts.personLogins.eraseExpired());
+  await settle();
+
+  expect(holding(eu, login)).toEqual([true]);
+});
+
+test("a removal by a clock that was ahead refuses a login that may have begun before it, but not the next", async () => {
+  const { eu, ap, settle } = await start();
+  const begunMs = ap.clock.wallMs();
+  const first = await logIn(eu);
+  eu.clock.shift(365 * DAY_MS);
+  await remove(eu, first);
+  eu.clock.shift(-365 * DAY_MS);
+  await settle();
+
+  await expect(logIn(ap, { begunMs })).rejects.toThrow("removed after this login began");
+  expect(holding(ap, await logIn(ap, { begunMs: ap.clock.wallMs() }))).toEqual([true]);
+});
+
+test("a login at a clock that was ahead does not prolong the person's later sessions", async () => {
+  const { eu, settle } = await start();
+  eu.clock.shift(365 * DAY_MS);
+  await logIn(eu);
+  eu.clock.shift(-365 * DAY_MS);
+  await settle();
+  const keyId = accountsOf(eu).directory.current.keys[0]?.id ?? "";
+  const terms = { id: confirmationId("r"), begunMs: 0, expiresMs: Number.MAX_SAFE_INTEGER, keyId };
+
+  const login = await eu.run(async ({ accounts: { personLogins } }) => {
+    await personLogins.start({ issuer: "http://127.0.0.1", subject: "1", label: "alice", groups: [] }, terms);
+    return await personLogins.redeem("r", { keyId, sessionMs: HOUR_MS });
+  });
+
+  expect(login?.expiresMs).toBe(eu.clock.wallMs() + HOUR_MS);
 });

@@ -101,3 +101,32 @@ test("events do not age by a jump of the clock", async () => {
 
   expect(await read()).toHaveLength(1);
 });
+
+test("a cursor from a clock that was ahead loses no event at another node", async () => {
+  const cluster = await startNumbered({ nodes: 2 });
+  const [first, second] = [eventsOf(cluster, 0), eventsOf(cluster, 1)];
+  cluster.at(0).clock.shift(2 * 3_600_000);
+  await cluster.world.run(push(first.metadata, ONE));
+  const cursor = (await first.read())[0]?.cursor;
+  cluster.at(0).clock.shift(-2 * 3_600_000);
+
+  await cluster.world.run(push(second.metadata, TWO));
+
+  expect((await second.read(cursor)).map(({ event }) => event?.data.digest)).toContain(TWO.digest);
+});
+
+test("future-dated events do not keep later ones from expiring", async () => {
+  const cluster = await startNumbered({ nodes: 1 });
+  const { metadata, read } = eventsOf(cluster, 0);
+  const { clock } = cluster.at(0);
+  clock.shift(50 * EVENT_RETENTION_MS);
+  for (let count = 0; count < 10; count += 1) await cluster.world.run(push(metadata, imageNamed(`${count}`)));
+  clock.shift(-50 * EVENT_RETENTION_MS);
+  await cluster.world.runFor(2_000);
+  await cluster.world.run(push(metadata, ONE));
+
+  clock.elapse(EVENT_RETENTION_MS);
+  await cluster.world.runFor(11 * 60_000);
+
+  expect(await read()).toHaveLength(10);
+});

@@ -118,3 +118,14 @@ test("no floor rises for a tombstone that has seen an op which no node has", asy
 
   expect(floor.current()).toBeUndefined();
 });
+
+test("a forgotten delete from a clock that was ahead postpones the expiry of no untagged image", async () => {
+  const { world, eu, us } = await started();
+  eu.clock.shift(365 * 24 * 3_600_000);
+  await deleteOld(eu);
+  eu.clock.shift(-365 * 24 * 3_600_000);
+
+  await world.runFor(UNTIL_FORGOTTEN_MS);
+
+  expect(us.parts.storage.floor.current()?.lastDeleteMs).toBeCloseTo(us.clock.wallMs(), -5);
+});

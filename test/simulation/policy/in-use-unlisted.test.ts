@@ -57,6 +57,24 @@ describe("under another host name", () => {
 });
 
 describe("an image that was pulled since a list's last report", () => {
+  test("stays until the next report, also if a clock that was ahead has dated the last", async () => {
+    const { cluster, owner, other } = await startRegions({});
+    await pushTags(other, "deployed", "newest");
+    other.member.clock.shift(120 * MINUTE_MS);
+    await report(other, "prod", ":newest");
+    other.member.clock.shift(-120 * MINUTE_MS);
+    await cluster.world.runFor(5_000);
+    await other.resolve("deployed");
+
+    await cluster.apply(KEEP_ONE);
+    await owner.runRetention();
+    expect(await owner.tags()).toEqual(["deployed", "newest"]);
+
+    await report(owner, "prod", ":newest");
+    await owner.runRetention();
+    expect(await owner.tags()).toEqual(["newest"]);
+  });
+
   test("stays with its platforms and signature until that list is reported or removed", async () => {
     const { cluster, owner, other } = await startRegions({});
     const [platform, signature] = [named("platform"), named("signature")];

@@ -11,7 +11,7 @@ const repo = parseRepositoryName("ci/app");
 const [settings, blob] = [config("app"), layer("app")];
 const child = image({ config: settings, layers: [blob] });
 const root = named("root", [child]);
-/** Longer than any of these tests, and short of a quarantine. */
+/** Longer than any of these tests. */
 const FAR_AHEAD_MS = 55_000;
 const SETTLED_MS = 10_000;
 
@@ -86,4 +86,37 @@ test("a tag from a clock far ahead overrules a delete that had not seen it", asy
   await cluster.world.runFor(SETTLED_MS);
 
   for (const at of [ahead, right]) expect([await at.has(child), await hasPending(at)]).toEqual([true, false]);
+});
+
+/** The node tags the image, and then its clock is corrected, and its timestamps step back. */
+async function taggedBeforeCorrection(content = root) {
+  const { cluster, ahead, right } = await start(FAR_AHEAD_MS);
+  await cluster.world.runFor(2_000);
+  const heal = cluster.isolate(ahead.member);
+  await ahead.push(content, "stable");
+  ahead.member.clock.shift(-FAR_AHEAD_MS);
+  await cluster.world.runFor(2_000);
+  return { cluster, ahead, right, heal };
+}
+
+test("a tag from before its clock was corrected overrules a delete that had not seen it", async () => {
+  const { cluster, ahead, right, heal } = await taggedBeforeCorrection();
+  const request = { repo, digest: parseDigest(blob.digest), actor: "ada" };
+  await right.member.run(async ({ deleteBlob }) => await deleteBlob(request, SIGNAL));
+  heal();
+  await cluster.world.runFor(SETTLED_MS);
+
+  for (const at of [ahead, right]) await at.member.pull(repo, blob.bytes);
+});
+
+test("a node's own delete stands against what it pushed before its clock was corrected", async () => {
+  const { cluster, ahead, right, heal } = await taggedBeforeCorrection(child);
+  heal();
+  const request = { repo, digest: parseDigest(blob.digest), actor: "ada" };
+  await ahead.member.run(async ({ deleteBlob }) => await deleteBlob(request, SIGNAL));
+  await cluster.world.runFor(SETTLED_MS);
+
+  for (const at of [ahead, right]) {
+    await expect(at.member.pull(repo, blob.bytes)).rejects.toMatchObject({ code: "BLOB_UNKNOWN" });
+  }
 });

@@ -6,7 +6,7 @@ import { encodeHlc } from "../../../nodes/storage/schema/rows.ts";
 import { hlcAt, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { DAY_MS } from "../../../shared/units.ts";
-import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository } from "../policy/repository.ts";
 
 const repo = parseRepositoryName("ci/app");
@@ -96,6 +96,81 @@ test.for([
   await push(eu, "after");
 
   expect(await stampOf(eu, "after")).toBe(await stampOf(eu, "before"));
+});
+
+describe.for([
+  { names: ONE, byMs: AHEAD_MS },
+  { names: ONE, byMs: BEHIND_MS },
+  { names: TWO, byMs: YEAR_MS },
+])("among $names, after a clock was wrong by $byMs ms", ({ names, byMs }) => {
+  async function whileWrong(act: (member: Member) => Promise<void>, before: typeof act) {
+    const scene = await start(names);
+    const { eu, pass } = scene;
+    await before(eu);
+    eu.clock.shift(byMs);
+    await pass();
+    await act(eu);
+    eu.clock.shift(-byMs);
+    await pass();
+    return scene;
+  }
+
+  test("a history shows the moves in their order, and a rollback undoes the last", async () => {
+    const { last } = await whileWrong(
+      async (eu) => await push(eu, "stable", "second"),
+      async (eu) => await push(eu, "stable", "first"),
+    );
+    await push(last, "stable", "third");
+    const name = { repo, tag: parseTag("stable") };
+
+    const moves = await last.run(async ({ listHistory }) => await listHistory(repo, name.tag));
+    const undone = await last.run(
+      async ({ rollbackTag }) => await rollbackTag({ ...name, to: undefined, actor: "ada" }, SIGNAL),
+    );
+
+    expect(moves.map(({ to }) => to)).toEqual(["third", "second", "first"].map((image) => named(image).digest));
+    expect(undone.digest).toBe(named("second").digest);
+  });
+
+  test("retention keeps the latest push, also once the wrong date has come", async () => {
+    const { cluster, pass, eu, last } = await whileWrong(
+      async (member) => await push(member, "second"),
+      async (member) => await push(member, "first"),
+    );
+    const left = async (): Promise<readonly string[]> => {
+      await pass();
+      for (const member of cluster.members) await new Repository(member).runRetention();
+      await pass(1_000);
+      return await new Repository(last).tags();
+    };
+    await cluster.apply({ retention: [{ match: "**", keepLast: 1 }] });
+    expect(await left()).toContain("second");
+
+    await push(last, "third");
+    expect(await left()).toContain("third");
+    await push(eu, "fourth");
+    for (const { clock } of cluster.members) clock.elapse(Math.abs(byMs) + HOUR_MS);
+    expect(await left()).toContain("fourth");
+
+    await push(last, "fifth");
+    expect(await left()).toEqual(["fifth"]);
+  });
+});
+
+test("a release from when all clocks were ahead keeps its digest, and can be pushed again", async () => {
+  const { cluster, pass, eu, last } = await start(THREE);
+  await cluster.apply({ immutable: [{ match: "**", tags: "v*" }] });
+  for (const { clock } of cluster.members) clock.shift(AHEAD_MS);
+  await pass();
+  await push(eu, "v0");
+  for (const { clock } of cluster.members) clock.shift(-AHEAD_MS);
+  await pass();
+
+  for (const member of [last, eu]) {
+    await new Repository(member).pushHeadFirst(named("v0"), "v0", "certain");
+    await push(member, "v0");
+    await expect(push(member, "v0", "rival")).rejects.toMatchObject({ status: 403 });
+  }
 });
 
 test("two nodes report that their clocks differ, until they agree again", async () => {

@@ -65,6 +65,22 @@ test("a failed scan reads failed, and is retried by the next scanner", async () 
   expect(await scanAt(ap, digest)).toMatchObject(SCANNED_IN_US);
 });
 
+test("a scan that failed while the clocks were ahead is retried after their correction", async () => {
+  const { cluster, world, scanners, eu, ap } = await threeRegions();
+  const shift = (byMs: number): void => {
+    for (const { clock } of cluster.members) clock.shift(byMs);
+  };
+  scanners.eu.isBroken = true;
+  shift(7_200_000);
+  const digest = await pushImage(eu);
+  await world.runFor(2 * SCAN_MS);
+
+  shift(-7_200_000);
+  await world.runFor(25_000);
+
+  expect(await scanAt(ap, digest)).toMatchObject(SCANNED_IN_US);
+});
+
 test("neither a pushed report nor a failed rescan clears an image", async () => {
   const { world, scanners, eu, ap } = await threeRegions();
   const digest = await pushImage(eu);

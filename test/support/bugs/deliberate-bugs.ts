@@ -391,6 +391,14 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     seed: 17,
   },
   {
+    name: "leave the hybrid clock ahead of a corrected clock",
+    breaks: "I19 clock",
+    file: "nodes/cluster/health/watch-clock.ts",
+    correct: "await metadata.stepBackHlc();",
+    wrong: "",
+    scenario: "story-23",
+  },
+  {
     name: "skip the check of the chain",
     breaks: "I4 dot uniqueness",
     file: HASH_CHAIN,

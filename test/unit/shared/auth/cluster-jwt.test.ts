@@ -25,6 +25,15 @@ test("each accepts the other's tokens", async () => {
   for (const token of [theirs, VALID]) expect(verifyJwt(token, CONTEXT)?.claims).toEqual(CLAIMS);
 });
 
+test.for([
+  [60, true],
+  [61, false],
+] as const)("a token from a clock that is %i s ahead is valid: %s", async ([aheadSeconds, isValid]) => {
+  const token = await tokenOf({}, { iat: NOW + aheadSeconds, exp: NOW + aheadSeconds + 1 });
+
+  expect(verifyJwt(token, CONTEXT) !== undefined).toBe(isValid);
+});
+
 test.each([
   ["no algorithm", new UnsecuredJWT(CLAIMS).encode()],
   ["another algorithm", await tokenOf({ alg: "HS512" }, {})],
