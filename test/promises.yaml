@@ -171,6 +171,9 @@ pipelines:
   If the policy blocks:
     - integration/security/cosign: promote moves the tag only
     - integration/security/trivy: promote waits for a pending scan
+  A `rollback` that is run twice:
+    - integration/cli/rollback: after a move back by %s
+    - integration/cli/rollback-endings: an account with only the push permission rolls back
 policy:
   A file with a mistake:
     - integration/cli/policy: a mistake gets its line

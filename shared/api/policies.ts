@@ -37,10 +37,15 @@ export type PolicyStateJson = Static<typeof PolicyStateSchema>;
 
 export const PolicyHistorySchema = Type.Object({
   versions: listOf(
-    Type.Object({ ...VERSION_FIELDS, outcome: Type.Enum(MOVE_OUTCOMES) }),
+    Type.Object({
+      ...VERSION_FIELDS,
+      outcome: Type.Enum(MOVE_OUTCOMES),
+      isUndone: Type.Optional(flag("The last change went back from this version to an earlier one.")),
+    }),
     "The latest 100, newest first.",
   ),
 });
+export type PolicyHistoryJson = Static<typeof PolicyHistorySchema>;
 
 export const ApplyPolicySchema = strictObject({ text: TEXT, ifRevision: IF_REVISION });
 export const RollbackPolicySchema = strictObject({ version: Type.Optional(SELECTOR), ifRevision: IF_REVISION });

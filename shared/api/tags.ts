@@ -14,7 +14,9 @@ import {
 import { VERSION } from "./repositories.ts";
 
 export const RollbackTagSchema = strictObject({
-  to: optionalText("A digest; by default, the one that the tag pointed to before. Set it to make retries safe."),
+  to: optionalText(
+    "A digest; by default, the one that the tag pointed to before. Required if the last move already went back.",
+  ),
 });
 
 const RollbackQuerySchema = Type.Object({

@@ -67,10 +67,10 @@ test("the console says which pulls a plan, a drain, a rollback and a delete make
     .getByRole("button")
     .first()
     .waitFor();
-  await press("Roll back");
+  await press("Roll forward");
   await page.getByRole("dialog").waitFor();
   await eu.client.pushManifest("app", "live", fix);
-  await press("Roll back", page.getByRole("dialog"));
+  await press("Roll forward anyway", page.getByRole("dialog"));
   expect(await shown("meanwhile, and was not changed")).toContain(`moved to ${fix.digest.slice(7, 19)} `);
 
   await cluster.type("rm eu-only/api --all --yes");

@@ -130,7 +130,7 @@ describe("during and after an outage", needs("chromium"), () => {
     // The history has a request of its own, and offers the rollback until that has returned.
     const { digest } = image({ config: config("in us"), layers: [layer("in us")] });
     await card("History").getByRole("listitem").filter({ hasText: "current" }).getByText(digest.slice(7, 19)).waitFor();
-    expect(await page.getByRole("button", { name: /^(Roll back|Keep|Delete)/ }).count()).toBe(0);
+    expect(await page.getByRole("button", { name: /^(Roll|Keep|Delete)/ }).count()).toBe(0);
   });
 
   test("the image page says why a copy stands still", async () => {

@@ -12,7 +12,7 @@ import type { ConfiguredNode } from "../support/servers/configured-node.ts";
 const BLOBS = [config("app"), layer("app")] as const;
 const named = (name: string) => image({ config: BLOBS[0], layers: [BLOBS[1]], fields: { annotations: { name } } });
 const [RELEASED, PLATFORM, GONE, OLD] = [named("released"), named("platform"), named("gone"), named("old")];
-const ACTION = /^(Delete|Roll back|Keep|Undelete)/;
+const ACTION = /^(Delete|Roll|Keep|Undelete)/;
 
 const stack = new AsyncDisposableStack();
 let page: Page;

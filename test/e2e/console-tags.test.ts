@@ -118,16 +118,31 @@ describe("the pages of tags", needs("chromium"), () => {
     const blocked = card("History")
       .getByRole("listitem")
       .filter({ hasText: short(unsigned) });
-    await press("Roll back", blocked);
+    await press("Roll forward", blocked);
     await sees(/cannot be pulled: .*sign/, dialog());
     await expectFitsPhone();
     await press("Cancel", dialog());
     expect(await historyOf("gated", "live")).toHaveLength(3);
 
-    await press("Roll back", blocked);
-    await press("Roll back anyway", dialog());
+    await press("Roll forward", blocked);
+    await press("Roll forward anyway", dialog());
     await sees("pulls of gated:live fail");
     expect(await targetOf("gated", "live")).toBe(unsigned.digest);
+  });
+
+  test("after somebody's rollback, the way back to the bad image is no ordinary rollback", async () => {
+    const [good, bad] = [await push(eu, "twice:live", "good"), await push(eu, "twice:live", "bad")];
+    await meridian("rollback twice:live");
+    await open("twice:live");
+
+    await sees("already went back to an earlier image", card("History"));
+    await press("Roll forward");
+    await sees("this undoes a rollback", dialog());
+    await expectFitsPhone();
+    expect(await card("History").getByRole("button", { name: "Roll back" }).count()).toBe(0);
+    expect(await targetOf("twice", "live")).toBe(good.digest);
+    await press("Roll forward anyway", dialog());
+    await sees(`live points to ${short(bad)}`);
   });
 
   test("a push that arrives while a rollback is being confirmed stays", async () => {
@@ -300,7 +315,7 @@ describe("the pages of tags", needs("chromium"), () => {
     await expectFitsPhone();
     expect((await meridian("undelete gone --list")).err).toContain("us-1 cannot be reached");
     expect((await meridian("undelete cut:spare")).err).toContain("us-1 has not confirmed");
-    expect((await meridian("rollback cut:live")).err).toContain("us-1 has not confirmed");
+    expect((await meridian("rollback cut:live --to spare")).err).toContain("us-1 has not confirmed");
 
     await page.goto("#/storage");
     await sees("No response from us-1", card("Garbage collection"));

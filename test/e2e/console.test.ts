@@ -483,7 +483,7 @@ security: [{ match: team/web, unscanned: block }]`;
     await sees("dev lacks the pull permission on private/billing");
     await page.goto("#/repositories/team/app:v1");
     await sees("replaced", card("History"));
-    expect(await button(/^(Roll back|Delete)/).count()).toBe(0);
+    expect(await button(/^(Roll|Delete)/).count()).toBe(0);
   });
 
   test("switches the theme, and remembers the choice", async () => {

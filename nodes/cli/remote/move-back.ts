@@ -1,6 +1,6 @@
 /** Sends a rollback so that it is safe to repeat: with its target, and the digest that it replaces. */
 import { ifUnchanged, type ResponseOf } from "../../../shared/api/endpoint.ts";
-import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
+import { type HistoryJson, REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import { TAGS_API } from "../../../shared/api/tags.ts";
 import { currentTarget, previousTarget } from "../../../shared/crdt/previous-target.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
@@ -19,6 +19,8 @@ type Rollback = {
   readonly force: boolean;
   /** Called before each request that may move the tag. `to` is absent while the target is unknown. */
   readonly onSend: (to: Digest | undefined) => void;
+  /** Called before the refusal of a rollback that would undo an earlier one, unless the user may not read the history. */
+  readonly onRepeat: (history: HistoryJson) => void;
 };
 type Move = { readonly from: string | undefined; readonly to: Digest };
 
@@ -35,13 +37,16 @@ export async function moveBack(rollback: Rollback, signal: AbortSignal): Promise
 }
 
 /** Returns `undefined` without the `pull` permission, which the history needs and a rollback does not. */
-async function moveFromHistory({ client, params, named }: Rollback, signal: AbortSignal): Promise<Move | undefined> {
+async function moveFromHistory(rollback: Rollback, signal: AbortSignal): Promise<Move | undefined> {
+  const { client, params, named, onRepeat } = rollback;
   const reading = client.request(REPOSITORIES_API.history, { params, query: { catchUp: "true" } }, signal);
-  const moves = (await ignoreErrors([EXIT.denied], reading))?.moves;
-  if (moves === undefined) return undefined;
+  const history = await ignoreErrors([EXIT.denied], reading);
+  if (history === undefined) return undefined;
+  const { moves } = history;
   const target = named === undefined ? previousTarget(`${params.name}:${params.tag}`, moves) : { digest: named };
   if ("digest" in target) return { from: currentTarget(moves), to: parseDigest(target.digest) };
-  throw new CliError({ exitCode: EXIT.notFound, what: target.problem, hint: target.hint });
+  if (target.kind === "conflict") onRepeat(history);
+  throw new CliError({ exitCode: EXIT[target.kind], what: target.problem, hint: target.hint });
 }
 
 /**

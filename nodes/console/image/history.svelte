@@ -1,7 +1,7 @@
 <script lang="ts">
   import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
   import type { TagStateJson } from "../../../shared/api/tags.ts";
-  import { currentTarget } from "../../../shared/crdt/previous-target.ts";
+  import { currentTarget, undoneMove } from "../../../shared/crdt/previous-target.ts";
   import { call } from "../api/http.ts";
   import { Query } from "../state/query.svelte.ts";
   import { linkTo } from "../state/route.ts";
@@ -26,6 +26,10 @@
   <Loaded {query}>
     {#snippet children({ moves })}
       {const current = $derived(currentTarget(moves))}
+      {const undone = $derived(undoneMove(moves))}
+      {#if undone}
+        <p class="note warn" role="note">The last change already went back to an earlier image.</p>
+      {/if}
       <ol class="list">
         {#each moves as { to, outcome, at, actor, region, followsGap }}
           <li class="row">
@@ -41,12 +45,14 @@
               <p class="muted small"><Time {at} /> by {actor} in {region}</p>
             </div>
             {#if to && to !== current && targets.includes(to)}
+              {const isUndone = $derived(to === undone?.to)}
+              {const verb = $derived(isUndone ? "Roll forward" : "Roll back")}
               <button
                 type="button"
                 aria-busy={rollback.action.isBusy}
-                onclick={() => rollback.run({ name, tag, digest: to, current }, "Roll back")}
+                onclick={() => rollback.run({ name, tag, digest: to, current, isUndone }, verb)}
               >
-                Roll back
+                {verb}
               </button>
             {/if}
           </li>

@@ -6,8 +6,8 @@ import { deleteTag } from "../repositories/deletion.svelte.ts";
 import { Action, overlays } from "../state/action.svelte.ts";
 import { sentenceOf, shorten } from "../ui/format.ts";
 
-/** `current` is the tag's image as the page showed it. */
-type Move = { name: string; tag: string; digest: string; current: string | undefined };
+/** `current` is the tag's image as the page showed it. `isUndone`: the tag's last change went back from `digest`. */
+type Move = { name: string; tag: string; digest: string; current: string | undefined; isUndone?: boolean };
 
 /** Returns a tag to an earlier state, after a confirmation. The history and the conflict of a tag both offer that. */
 export class Rollback {
@@ -20,16 +20,20 @@ export class Rollback {
   }
 
   /** Asks the node first, so that the user confirms only what it would do, and forces only what the question named. */
-  async run({ name, tag, digest, current }: Move, verb: string): Promise<void> {
+  async run({ name, tag, digest, current, isUndone }: Move, verb: string): Promise<void> {
     const input = { params: { name, tag }, json: { to: digest } };
     await this.action.run(async () => {
       this.warnings = [];
       const { from, obstacle } = await call(TAGS_API.planRollback, input, ifUnchanged(current));
+      const cautions = [
+        ...(isUndone === true ? ["The last change went back from this image, so this undoes a rollback."] : []),
+        ...(obstacle === undefined ? [] : [`This image cannot be pulled: ${sentenceOf(obstacle)}`]),
+      ];
       const question = {
         title: `${verb} ${name}:${tag}?`,
         text: `${describeMove(from, digest)} ${this.#isImmutable() ? "The tag is immutable, so this choice is final." : "The history records this as a new entry."}`,
-        warning: obstacle === undefined ? undefined : `This image cannot be pulled: ${sentenceOf(obstacle)}`,
-        button: obstacle === undefined ? verb : `${verb} anyway`,
+        warning: cautions.length === 0 ? undefined : cautions.join(" "),
+        button: cautions.length === 0 ? verb : `${verb} anyway`,
       };
       if (!(await overlays.confirm(question))) return "";
 

@@ -14,8 +14,12 @@
 <Card title="Versions">
   <Loaded {query}>
     {#snippet children({ versions })}
+      {#if versions.some(({ isUndone }) => isUndone)}
+        <p class="note warn" role="note">The last change already went back to an earlier version.</p>
+      {/if}
       <ol class="list">
-        {#each versions as { version, outcome, rollbackOf, at, actor, node }}
+        {#each versions as { version, outcome, rollbackOf, isUndone, at, actor, node }}
+          {const verb = $derived(isUndone ? "Roll forward" : "Roll back")}
           <li class="row">
             <div class="grow">
               <div class="row">
@@ -29,10 +33,10 @@
             {#if outcome !== "current"}
               <button
                 type="button"
-                aria-label="{mayApply ? "Roll back to" : "Show"} version {version}"
+                aria-label="{mayApply ? `${verb} to` : "Show"} version {version}"
                 onclick={() => goBack(`${version}@${node}`)}
               >
-                {mayApply ? "Roll back" : "Show"}
+                {mayApply ? verb : "Show"}
               </button>
             {/if}
           </li>

@@ -62,7 +62,8 @@ export const POLICY_ROUTES: readonly Route[] = [
     access: "view-cluster",
     summary: "What a policy would change, copy, remove and block; changes nothing",
     handle: async ({ json, query: { rollbackTo }, signal, caller }, { operations, timers }, onProgress) => {
-      const earlier = rollbackTo === undefined ? undefined : await operations.policyHistory.find(rollbackTo);
+      const earlier =
+        rollbackTo === undefined ? undefined : await operations.policyHistory.findRollbackTarget(rollbackTo);
       const text = earlier?.text ?? json.text;
       const policy = await operations.applyPolicy.applicableOrCurrent(text, earlier?.version);
       const current = operations.policy.current();
@@ -149,7 +150,13 @@ export const POLICY_ROUTES: readonly Route[] = [
     summary: "Who changed the policy, where and when",
     handle: async (_, { operations }) => {
       const versions = await operations.policyHistory.list();
-      return { versions: versions.map((version) => ({ ...summaryJson(version), outcome: version.outcome })) };
+      return {
+        versions: versions.map((one) => ({
+          ...summaryJson(one),
+          outcome: one.outcome,
+          ...defined({ isUndone: one.isUndone }),
+        })),
+      };
     },
   }),
   apiRoute(POLICIES_API.version, {
@@ -159,9 +166,9 @@ export const POLICY_ROUTES: readonly Route[] = [
   }),
   apiRoute(POLICIES_API.rollback, {
     access: "manage",
-    summary: "Apply an earlier version again, by default the previous one",
+    summary: "Apply an earlier version again; by default the previous one, unless the last change went back already",
     handle: async ({ json, actor, signal }, { operations }) => {
-      const { text, version } = await operations.policyHistory.find(json.version ?? "previous");
+      const { text, version } = await operations.policyHistory.findRollbackTarget(json.version, json.ifRevision);
       return await apply(operations, { text, actor, ifRevision: json.ifRevision, rollbackOf: version }, signal);
     },
   }),

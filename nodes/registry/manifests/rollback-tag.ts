@@ -94,7 +94,7 @@ async function findMove(deps: RollbackTagDeps, request: RollbackRequest, signal:
 /**
  * Also restores a deleted tag.
  * @throws {RegistryError} `MANIFEST_UNKNOWN` if there is no earlier manifest or the history has a gap; `DENIED` if the
- * target cannot be pulled; any error of a conditional push.
+ * target cannot be pulled, or without `to` after a move back; any error of a conditional push.
  * After `UNAVAILABLE` for the write concern, the tag has moved, unless it is that of a release.
  */
 export async function rollbackTag(
@@ -136,7 +136,7 @@ export async function rollbackTag(
   return { from, digest: target, warning: warnings.length === 0 ? undefined : warnings.join("; ") };
 }
 
-/** Drops `Retry-After` from an error after the commit, because a retry without `to` would move the tag back. */
+/** Drops `Retry-After` from an error after the commit, because a retry without `to` would be refused. */
 async function pushRollback(
   deps: RollbackTagDeps,
   request: PushManifestRequest,
@@ -153,15 +153,16 @@ async function pushRollback(
   } catch (cause) {
     if (!move.isCommitted || !(cause instanceof RegistryError)) throw cause;
     const message = `${repo}:${tag} points to ${digest} now; ${cause.message}`;
-    const hint = `another rollback would undo this one, unless it names the digest: --to ${digest}`;
+    const hint = `to wait again, repeat the rollback with its target: --to ${digest}`;
     throw new RegistryError(cause.code, { ...(isJsonObject(cause.detail) ? cause.detail : {}), hint }, { message });
   }
 }
 
 function defaultTarget(name: string, moves: readonly CheckedMove[]): Digest {
   const previous = previousTarget(name, moves);
-  if ("problem" in previous) throw notFound(previous.problem, previous.hint);
-  return previous.digest;
+  if ("digest" in previous) return previous.digest;
+  const { kind, problem: message, hint } = previous;
+  throw kind === "notFound" ? notFound(message, hint) : new RegistryError("DENIED", { hint }, { status: 409, message });
 }
 
 function tagMoved(name: string, current: Digest | undefined, pushed: Digest): RegistryError {

@@ -1,3 +1,4 @@
+import { undoneMove } from "../../../shared/crdt/previous-target.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PolicyVersion } from "../../../shared/policy/stored-policy.ts";
 import {
@@ -22,7 +23,8 @@ type PolicyState = {
   readonly conflicts: readonly PolicyVersion[];
 };
 
-type ListedVersion = PolicyVersion & Pick<Move, "outcome">;
+/** `isUndone`: the last change went back from this version to an earlier text. */
+type ListedVersion = PolicyVersion & Pick<Move, "outcome"> & { readonly isUndone?: true };
 
 export class PolicyHistory {
   readonly #reader: MetadataReader;
@@ -55,7 +57,24 @@ export class PolicyHistory {
       for (const version of policyVersionsOf(document)) listed.push({ ...version, outcome });
       if (listed.length >= LISTED_MAX) break;
     }
-    return listed;
+    const moves = listed.map(({ text, outcome }) => ({ to: text, outcome }));
+    // The version that a rollback has restored may be too old to be listed.
+    if (current.rollbackOf !== undefined) moves.push({ to: current.text, outcome: "replaced" });
+    const undone = undoneMove(moves);
+    return listed.map((version, at) => (moves[at] === undone ? { ...version, isUndone: true } : version));
+  }
+
+  /**
+   * An outdated `ifRevision` is left to the apply, whose 412 tells a client that its earlier attempt may have succeeded.
+   * @throws {RegistryError} as `find` does; 409 for `previous` if that would undo a rollback.
+   */
+  async findRollbackTarget(selector = "previous", ifRevision?: string): Promise<PolicyVersion> {
+    const isOutdated = ifRevision !== undefined && ifRevision !== (await this.state()).revision;
+    const isRepeat = selector === "previous" && !isOutdated && (await this.list()).some(({ isUndone }) => isUndone);
+    if (!isRepeat) return await this.find(selector);
+    const message = "the policy was not changed, because its last change already went back to an earlier version";
+    const hint = "name a version: meridian policy rollback VERSION; meridian policy history lists them";
+    throw new RegistryError("UNSUPPORTED", { hint, needsVersion: true }, { status: 409, message });
   }
 
   /**

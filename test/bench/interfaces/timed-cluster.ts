@@ -1,7 +1,7 @@
 /** Two regions with accounts, at which the commands and requests of `calls.ts` run. */
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
-import { cp, mkdir, rename, rm, writeFile } from "node:fs/promises";
+import { appendFile, cp, mkdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { promisify } from "node:util";
@@ -133,6 +133,8 @@ export class TimedCluster {
     const name = `new${this.#rounds}`;
     this.#values.set("new", name);
     await writeFile(this.#expand("{newRobots}"), robotsFileOf(name, NEW_ROBOTS));
+    // A plain rollback is refused after a change back to an earlier text.
+    await appendFile(join(this.#folder, "eager.yaml"), `\n# ${name}\n`);
   }
 
   /** Returns the output or the body. @throws unless the call succeeds. */

@@ -90,7 +90,7 @@ test("a forced rollback to a blocked image, and the removal of a signature, say 
   expect((await cluster.type("rollback gated:v1 --force")).err).toMatch(
     /pulls of gated:v1 fail: blocked by the security/,
   );
-  expect((await cluster.type("rollback gated:v1")).err).not.toContain("fail");
+  expect((await cluster.type("rollback gated:v1 --to v2")).err).not.toContain("fail");
   for (const name of [`gated:${signatureTag(signed.digest)}`, `gated@${signature.digest}`]) {
     const removed = await cluster.type(`rm ${name}`);
     expect(removed.err).toMatch(/pulls of gated:v1, gated:v2 get 403 unless another trusted signature/);

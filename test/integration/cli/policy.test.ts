@@ -101,13 +101,29 @@ test("rollback asks on a terminal, and applies the previous text as a new versio
   expect((await meridian("policy history")).out).toMatch(/\n3 .*current +rollback to 1\n2 .*replaced.*\n1 .*replaced/);
 });
 
+test("after a change back to an earlier version, by rollback or by apply, a rollback needs its version", async () => {
+  const refusal = { exitCode: 5, err: expect.stringMatching(/^VERSION.*already went back.*rollback VERSION/s) };
+
+  for (const line of ["policy rollback", "policy rollback previous", "policy rollback --quiet"]) {
+    expect(await meridian(line)).toMatchObject(refusal);
+  }
+  expect((await meridian("policy show")).out).toBe(FIRST);
+  expect((await meridian("policy rollback 2")).out).toBe("policy version 4 applied\n");
+  await meridian("policy apply -", { input: FIRST });
+  expect(await meridian("policy rollback")).toMatchObject(refusal);
+  expect((await meridian("policy show previous")).out).toBe(SECOND);
+});
+
 test("plan and apply list the protections that a change takes away, even with --quiet", async () => {
   const line = "immutable rule 1 (app): its tags can be moved and deleted";
   await meridian("policy apply -", { input: "immutable: [{ match: app }]" });
 
   expect((await meridian("policy plan -", { input: "{}" })).out).toContain(line);
   expect((await meridian("policy apply -", { input: "{}" })).err).toContain(line);
-  expect((await meridian("policy rollback")).err).not.toContain("removes protections");
+  expect(await meridian("policy rollback")).toMatchObject({
+    exitCode: 0,
+    err: expect.not.stringContaining("removes protections"),
+  });
   expect((await meridian("policy apply - --quiet", { input: "{}" })).err).toContain(line);
 });
 
@@ -135,7 +151,7 @@ test("a region that the policy in force bars can still be named when the bar is 
 
   expect((await meridian("policy apply -", ruleFor("never"))).err).toContain("names mars, which has no members");
   expect((await meridian("policy apply -", ruleFor("eager"))).err).toContain("its layers may go to mars");
-  await meridian("policy apply -", { input: "{}" });
+  await meridian("policy apply -", { input: "replication: []" });
   expect((await meridian("policy rollback")).exitCode).toBe(0);
 });
 
@@ -150,7 +166,7 @@ test.each(["", "---\n# nothing was rendered\n"])("the empty file %j is refused w
   expect(await put({ text })).toMatchObject({ status: 400 });
   await put({ text: "immutable: []" });
   expect((await meridian(`policy apply ${file}`)).exitCode).toBe(0);
-  await put({ text: SECOND });
+  await put({ text: `${SECOND}\n# after ${JSON.stringify(text)}\n` });
   expect(await meridian("policy rollback")).toMatchObject({
     exitCode: 0,
     err: expect.stringMatching(/^rolls back to version \d+\nremoves replication rule 1/),

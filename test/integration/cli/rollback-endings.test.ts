@@ -56,6 +56,7 @@ test("an account with only the push permission rolls back, and still cannot read
   const image = `${node.registry}/team/app:live`;
 
   expect(await rollback("pusher", image)).toMatchObject({ exitCode: 0, out: `${image}@${good.digest}\n` });
+  expect(await rollback("pusher", image)).toMatchObject({ exitCode: 5, err: expect.stringContaining("--to") });
   for (const _ of ["first", "repeated"]) {
     expect(await rollback("pusher", `${image} --to ${bad.digest}`)).toMatchObject({ exitCode: 0 });
   }
@@ -100,27 +101,13 @@ test.for(["admin", "pusher"] as const)("a quiet rollback by %s names the safe co
   expect(failed).toMatchObject({ exitCode: 130, err: expect.stringContaining(command) });
 });
 
-test("the safe command is shown before the tag moves, for a process that is killed", async () => {
-  await release("team/killed");
-  const stop = new AbortController();
-  const shown: string[] = [];
-  using front = await failingAfterMove({ onMoved: () => stop.abort() });
-  const onErr = (text: string): void => {
-    if (!stop.signal.aborted) shown.push(text);
-  };
-
-  await rollback("admin", `${front.address}/team/killed:live`, { signal: stop.signal, onErr });
-
-  expect(shown.join("")).toContain(`--to ${good.digest}`);
-});
-
 test("a request without a target is sent once, in case the node ignores its precondition", async () => {
   await release("team/once");
   using front = await failingAfterMove({ isConditional: false });
 
   const failed = await rollback("pusher", `${front.address}/team/once:live`);
 
-  expect(failed).toMatchObject({ exitCode: 8, err: expect.stringContaining("another rollback would undo") });
+  expect(failed).toMatchObject({ exitCode: 8, err: expect.stringContaining("the tag may have moved") });
   expect(await live("team/once")).toBe(good.digest);
 });
 

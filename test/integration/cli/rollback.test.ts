@@ -40,7 +40,7 @@ async function live(repo: string): Promise<string> {
 }
 
 test("a rollback to an image that a gate blocks is refused, unless it is forced", async () => {
-  const [unsigned] = [await push("gated/app", "unsigned"), await push("gated/app", "signed")];
+  const [unsigned, signed] = [await push("gated/app", "unsigned"), await push("gated/app", "signed")];
 
   const refused = await cluster.type("rollback gated/app:live");
 
@@ -52,7 +52,9 @@ test("a rollback to an image that a gate blocks is refused, unless it is forced"
     err: expect.stringContaining("pulls of gated/app:live fail: blocked"),
   });
   expect(await post("gated/app", unsigned)).toBe(200);
-  expect((await cluster.type("rollback gated/app:live")).err).toContain(`rolled back from ${unsigned}\n`);
+  expect((await cluster.type(`rollback gated/app:live --to ${signed}`)).err).toContain(
+    `rolled back from ${unsigned}\n`,
+  );
 });
 
 test("neither a rule that is not enforced nor a removed signature's tag needs --force", async () => {
@@ -74,6 +76,29 @@ test("a rollback keeps a push that its user has not seen, and succeeds if its ta
   for (const _ of ["first", "repeated"]) expect(await post("raced", good, { "if-match": `"${fix}"` })).toBe(200);
   expect(await live("raced")).toBe(good);
 });
+
+test.for(["rollback", "tag", "push"])(
+  "after a move back by %s, a rollback at any node needs its target",
+  async (how) => {
+    const repo = `again-${how}`;
+    const [good, bad] = [await push(repo, "good"), await push(repo, "bad")];
+    if (how === "push") await push(repo, "good");
+    else await cluster.type(how === "tag" ? `tag ${repo}@${good} live` : `rollback ${repo}:live`);
+
+    for (const route of ["rollback", "rollback-plan"]) {
+      const answer = await us.client.post(`/api/v1/repositories/${repo}/tags/live/${route}`, { body: "{}" });
+      expect(answer.status).toBe(409);
+    }
+    expect(await cluster.type(`rollback ${repo}:live --force`)).toMatchObject({
+      exitCode: 5,
+      out: "",
+      err: expect.stringMatching(new RegExp(`^WHEN.*${bad.slice(0, 19)}.*already went back.*--to`, "s")),
+    });
+    expect(await live(repo)).toBe(good);
+    expect((await cluster.type(`rollback ${repo}:live --to ${bad}`)).exitCode).toBe(0);
+    expect(await live(repo)).toBe(bad);
+  },
+);
 
 test("a rollback is refused while a layer is only on a node that is down, unless it is forced", async () => {
   const [far] = [await push("lazy", "far", us), await push("reachable", "far", us)];

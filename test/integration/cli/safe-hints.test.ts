@@ -104,7 +104,7 @@ test.for(["a reset", 503, 504] as const)("an undelete whose answer is lost to %s
 });
 
 test.for(["a reset", 504] as const)("a policy rollback whose answer is lost to %s names its version", async (loss) => {
-  for (const match of ["good", "bad"]) await cluster.apply({ immutable: [{ match }] });
+  for (const match of ["good", `bad-${LOSSES.indexOf(loss)}`]) await cluster.apply({ immutable: [{ match }] });
   using front = await losing("/policies/rollback", loss);
 
   const failed = await cluster.type(`policy rollback --server ${front.address}`);

@@ -29,9 +29,9 @@ test("rollback goes to the previous manifest or a named one, and restores a remo
   expect((await meridian("rollback back:live")).out).toContain(`/back:live@${a.digest}\n`);
   expect((await meridian(`rollback back:live --to ${b.digest.slice(0, 19)}`)).out).toContain(b.digest);
   await meridian("rm back:live");
-  expect((await meridian("rollback back:live")).err).toMatch(/^to repeat this safely: .*\ntag restored\n$/);
+  expect((await meridian("rollback back:live")).err).toBe("tag restored\n");
   await meridian(`rm back@${a.digest}`);
-  expect(await meridian("rollback back:live")).toMatchObject({
+  expect(await meridian(`rollback back:live --to ${a.digest}`)).toMatchObject({
     exitCode: 3,
     err: expect.stringContaining("may have been deleted"),
   });
@@ -39,24 +39,25 @@ test("rollback goes to the previous manifest or a named one, and restores a remo
   expect((await meridian("digest back:live")).out).toBe(`${b.digest}\n`);
 });
 
-test("rollback --to takes a tag of the repository, unless it reads as a digest", async () => {
-  for (const tag of ["v1", "abc123", "abc1234"]) await client.pushManifest("named", tag, a);
+test("rollback --to takes a tag of the repository, also one that reads as a short digest", async () => {
+  const likeDigest = b.digest.slice("sha256:".length, 19);
+  for (const tag of ["v1", likeDigest]) await client.pushManifest("named", tag, a);
   await client.pushManifest("named", "stable", b);
 
-  expect(await meridian("rollback named:stable --to abc1234")).toMatchObject({
-    exitCode: 3,
-    err: expect.stringMatching(new RegExp(`a digest that starts with abc1234.*write --to ${a.digest}`, "s")),
-  });
+  expect((await meridian("rollback named:stable --to abc1234")).exitCode).toBe(3);
   expect((await meridian("rollback named:stable --to v2")).exitCode).toBe(3);
   for (const to of ["other:v1", "sha256:v1"]) {
     expect((await meridian(`rollback named:stable --to ${to}`)).exitCode).toBe(2);
   }
   expect((await meridian("digest named:stable")).out).toBe(`${b.digest}\n`);
-  for (const tag of ["v1", "abc123"]) {
+  for (const tag of [likeDigest, "v1"]) {
     expect((await meridian(`rollback named:stable --to ${tag}`)).out).toContain(`/named:stable@${a.digest}\n`);
   }
   expect((await meridian("digest named:stable")).out).toBe(`${a.digest}\n`);
   expect((await meridian("rollback named:stable --to v1")).err).toBe("the tag keeps this image\n");
+  for (const to of [`sha256:${likeDigest}`, likeDigest.slice(0, -1)]) {
+    expect((await meridian(`rollback named:stable --to ${to}`)).out).toContain(`/named:stable@${b.digest}\n`);
+  }
 });
 
 test("digest --at answers from the history", async () => {

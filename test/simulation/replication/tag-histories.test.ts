@@ -116,12 +116,13 @@ test("a lone node rolls back after a restore; after a salvage it shows the moves
   await loadDump(member.kv, rowsOfDump(dumpMetadata(backup)), DATA_FORMAT, RESTORED);
   await member.start();
   expect(await eu.rollBack()).toBe(one.digest);
+  await eu.release([three]);
 
   await member.stop();
   await salvage(eu, () => false);
   await member.start();
 
-  expect(await eu.moves()).toMatchObject([one, two, one].map(({ digest }) => ({ to: digest })));
+  expect(await eu.moves()).toMatchObject([three, one, two, one].map(({ digest }) => ({ to: digest })));
   await expect(eu.rollBack()).rejects.toMatchObject(REFUSED);
 });
 
@@ -260,7 +261,11 @@ describe("while histories are not copied, as in the data of 0.2.0", () => {
     await without(us, async () => await eu.release([two, three]));
     await pass();
 
-    expect([await us.rollBack(two), await us.rollBack()]).toEqual([two.digest, three.digest]);
+    expect(await us.rollBack(two)).toBe(two.digest);
+    // The gap hides that this was a move back.
+    await expect(us.rollBack()).rejects.toMatchObject(REFUSED);
+    await us.release([four]);
+    expect(await us.rollBack()).toBe(two.digest);
   });
 
   test.each(["pushed", "pushed and removed"])("undelete restores no release that was %s before a gap", async (how) => {

@@ -7,7 +7,7 @@ import { readAllPages } from "../../remote/management-client.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable } from "../../terminal/table.ts";
-import { DIGEST_LENGTH } from "../images/history.ts";
+import { DIGEST_LENGTH } from "../tags/history-text.ts";
 
 type Conflict = ConflictsJson["conflicts"][number];
 type OverriddenDelete = NonNullable<ConflictsJson["overruledDeletes"]>[number];

@@ -1,15 +1,9 @@
-import type { HistoryJson } from "../../../../shared/api/repositories.ts";
-
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImageWithApi } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { formatTable } from "../../terminal/table.ts";
-
-/** `sha256:` and 12 digits: enough to tell digests apart; `--format json` shows all of them. */
-export const DIGEST_LENGTH = 19;
-const COLUMNS = ["WHEN", "REGION", "NODE", "BY", "FROM", "TO", "OUTCOME"];
+import { historyText } from "../tags/history-text.ts";
 
 export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "history <image>")
@@ -24,19 +18,6 @@ export function define(program: CliCommand, session: Session): void {
       const history = await client.history(image.repo, tag, session.signal);
       await printResult(session, options.format, { value: history, text: historyText(history) });
     });
-}
-
-export function historyText({ moves }: HistoryJson): string {
-  const rows = moves.map(({ at, region, node, actor, from, to, outcome, followsGap }) => [
-    at,
-    region,
-    node,
-    actor,
-    followsGap === true ? "unknown" : (from?.slice(0, DIGEST_LENGTH) ?? ""),
-    to?.slice(0, DIGEST_LENGTH) ?? "removed",
-    outcome,
-  ]);
-  return formatTable(COLUMNS, rows);
 }
 
 export function notATagError(fullName: string): CliError {

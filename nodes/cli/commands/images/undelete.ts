@@ -13,7 +13,7 @@ import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
-import { DIGEST_LENGTH } from "./history.ts";
+import { DIGEST_LENGTH } from "../tags/history-text.ts";
 
 type UndeleteOptions = OutputOptions & HttpOptions & { readonly list?: true; readonly yes?: true };
 type Deleted = DeletedImagesJson["images"];

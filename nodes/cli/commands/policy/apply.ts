@@ -1,4 +1,6 @@
 import { POLICIES_API, type PolicyAppliedJson } from "../../../../shared/api/policies.ts";
+import { isJsonObject } from "../../../../shared/encoding/json.ts";
+import { RemoteError } from "../../../platform/registry-client/remote-error.ts";
 import { type CliCommand, type ConfirmOptions, serverCommand } from "../../options.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -7,6 +9,7 @@ import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { policyPlanText, removedText } from "./plan.ts";
 import { PolicyClient, selectorOf } from "./policy-client.ts";
+import { policyHistoryText } from "./show.ts";
 import { warningsText } from "./warnings.ts";
 
 type PolicyChange = {
@@ -32,7 +35,9 @@ export function defineApply(parent: CliCommand, session: Session): void {
 
 export function defineRollback(parent: CliCommand, session: Session): void {
   serverCommand(parent, "rollback [version]")
-    .description("Apply an earlier version again, as a new version. What was deleted meanwhile stays deleted.")
+    .description(
+      "Apply an earlier version again, as a new version. If the last change already went back to an earlier one, it needs the version. What was deleted meanwhile stays deleted.",
+    )
     .yesOption()
     .examples([
       ["meridian policy rollback", "to the previous version"],
@@ -47,8 +52,15 @@ export function defineRollback(parent: CliCommand, session: Session): void {
       const json = { version: selector, ifRevision: client.state.revision };
       const send = async () =>
         await withRetryHint(hint, client.api.request(POLICIES_API.rollback, { json }, session.signal));
-      const change = { text, rollbackTo: selectorOf(earlier), question: `Go back to version ${version}?`, send };
-      await confirmAndApply(client, change, options, session);
+      const change = { text, rollbackTo: selector ?? "previous", question: `Go back to version ${version}?`, send };
+      try {
+        await confirmAndApply(client, change, options, session);
+      } catch (cause) {
+        if (cause instanceof RemoteError && isJsonObject(cause.detail) && cause.detail["needsVersion"] === true) {
+          session.err.write(policyHistoryText(await client.api.request(POLICIES_API.history, {}, session.signal)));
+        }
+        throw cause;
+      }
     });
 }
 

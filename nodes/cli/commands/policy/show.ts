@@ -1,4 +1,4 @@
-import { POLICIES_API, type PolicyVersionJson } from "../../../../shared/api/policies.ts";
+import { POLICIES_API, type PolicyHistoryJson, type PolicyVersionJson } from "../../../../shared/api/policies.ts";
 import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { note, printResult } from "../../terminal/output.ts";
@@ -44,15 +44,19 @@ export function defineHistory(parent: CliCommand, session: Session): void {
     .action(async (options: ServerOptions) => {
       const client = await findServer(options, session);
       const value = await client.request(POLICIES_API.history, {}, session.signal);
-      const rows = value.versions.map(({ version, at, region, node, actor, outcome, rollbackOf }) => [
-        String(version),
-        at,
-        region,
-        node,
-        actor,
-        outcome,
-        rollbackOf === undefined ? "" : `rollback to ${rollbackOf}`,
-      ]);
-      await printResult(session, options.format, { value, text: formatTable(HISTORY_COLUMNS, rows) });
+      await printResult(session, options.format, { value, text: policyHistoryText(value) });
     });
+}
+
+export function policyHistoryText({ versions }: PolicyHistoryJson): string {
+  const rows = versions.map(({ version, at, region, node, actor, outcome, rollbackOf }) => [
+    String(version),
+    at,
+    region,
+    node,
+    actor,
+    outcome,
+    rollbackOf === undefined ? "" : `rollback to ${rollbackOf}`,
+  ]);
+  return formatTable(HISTORY_COLUMNS, rows);
 }

@@ -1,4 +1,5 @@
 import { InvalidArgumentError } from "commander";
+import type { HistoryJson } from "../../../../shared/api/repositories.ts";
 import { formatDuration } from "../../../../shared/format.ts";
 import { type Digest, parseDigest } from "../../../../shared/oci/digest.ts";
 import { isTag } from "../../../../shared/oci/reference.ts";
@@ -15,11 +16,12 @@ import {
 import { findImageWithApi } from "../../remote/find-server.ts";
 import { moveBack, movedTo } from "../../remote/move-back.ts";
 import { findImage, nameWithDigest, type RegistryImage } from "../../remote/registry-image.ts";
-import { CliError, EXIT, exitCodeOf, hasExitCode, isUserError } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { shellWord } from "../../terminal/shell-word.ts";
 import { safeText } from "../../terminal/table.ts";
+import { historyText } from "./history-text.ts";
 
 const DIGEST_OR_PREFIX = /^(?:sha\d+:)?[0-9a-f]{7,}$/;
 /** A longer timer would fire at once. */
@@ -39,11 +41,11 @@ export function define(program: CliCommand, session: Session): void {
   withOutputOptions(program.command("rollback <image>"))
     .waitOptions("longest time for the whole command", IDLE_MS_DEFAULT)
     .description(
-      "Point a tag back at the manifest that it had before, in all regions, or restore a removed tag. A second rollback undoes the first.",
+      "Point a tag back at the manifest that it had before, in all regions, or restore a removed tag. If the tag's last move already went back to an earlier image, it needs --to.",
     )
     .option(
       "--to <digest|tag>",
-      "go to this manifest, or to that of another tag of the repository; 7 or more hex digits are read as a short digest",
+      "go to the image of another tag of the repository, or else to this digest, which may be short",
       targetArgument,
     )
     .option("--force", "move the tag although a gate blocks the image, or its layers cannot be reached")
@@ -76,11 +78,10 @@ async function rollBack(run: Run): Promise<void> {
   const params = { name: image.repo, tag: image.reference.tag };
   const onSend = (to: Digest | undefined): void => {
     run.sent = { to };
-    // The note comes first, because a process that is killed prints nothing. With --to, the user's own command is safe.
-    if (to === undefined || named !== undefined) return;
-    note(session, options.quiet, `to repeat this safely: ${commandFor(run, to)}`);
   };
-  const value = await moveBack({ client, params, named, force: options.force === true, onSend }, session.signal);
+  const onRepeat = (history: HistoryJson): void => session.err.write(historyText(history));
+  const force = options.force === true;
+  const value = await moveBack({ client, params, named, force, onSend, onRepeat }, session.signal);
 
   const name = nameWithDigest(image, parseDigest(value.to));
   note(session, options.quiet, describeMove(value.from, value.to));
@@ -89,7 +90,7 @@ async function rollBack(run: Run): Promise<void> {
   await printResult(session, options.format, { value: { image: name, ...value }, text: `${name}\n` });
 }
 
-/** Returns the error to throw. Its hint never advises a plain second rollback, which would undo one that was applied. */
+/** Returns the error to throw. Its hint names the target, because a plain repeat is refused once the tag has moved. */
 function explain(run: Run, cause: unknown): unknown {
   const { text, options, session, deadline, sent } = run;
   const hint = sent && repeatHint(run, sent.to ?? movedTo(cause));
@@ -117,7 +118,7 @@ function explain(run: Run, cause: unknown): unknown {
 
 function repeatHint(run: Run, to: Digest | undefined): string {
   return to === undefined
-    ? `the tag may have moved, and another rollback would undo that; go on only with --to, after meridian history ${run.text}`
+    ? `the tag may have moved; see meridian history ${run.text}`
     : `the tag may have moved, so repeat it with its target: ${commandFor(run, to)}`;
 }
 
@@ -143,16 +144,13 @@ async function findTarget(
 ): Promise<Digest | undefined> {
   const { to } = options;
   if (to === undefined) return undefined;
-  if (isTag(to) && !DIGEST_OR_PREFIX.test(to)) return (await client.resolve(repo, byTag(to), session.signal)).digest;
-  try {
-    return (await findImage(`${text}@${to}`, options, session)).name.digest;
-  } catch (cause) {
-    if (!hasExitCode(cause, EXIT.notFound) || !isTag(to)) throw cause;
+  if (isTag(to)) {
+    if (!DIGEST_OR_PREFIX.test(to)) return (await client.resolve(repo, byTag(to), session.signal)).digest;
+    // Commit hashes are common tags, and look like short digests.
     const tagged = await client.find(repo, byTag(to), session.signal);
-    if (tagged === undefined) throw cause;
-    const hint = `${to} was read as a digest; for the image of the tag ${to}, write --to ${tagged.digest}`;
-    throw new CliError({ exitCode: EXIT.notFound, what: cause.message, where: text, hint });
+    if (tagged !== undefined) return tagged.digest;
   }
+  return (await findImage(`${text}@${to}`, options, session)).name.digest;
 }
 
 function targetArgument(text: string): string {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { historyText } from "../../../../nodes/cli/commands/images/history.ts";
 import { moveAt } from "../../../../nodes/cli/commands/tags/digest-at.ts";
+import { historyText } from "../../../../nodes/cli/commands/tags/history-text.ts";
 import type { HistoryJson } from "../../../../shared/api/repositories.ts";
 
 const author = { node: "eu-1", region: "eu", actor: "ada" };
