@@ -56,7 +56,7 @@ const BASIC = [
 const NOT_BASIC = [
   "**/*.soak",
   "contract/{disk,journal-files,row-store}",
-  "property/{metadata-convergence,policy-work}",
+  "property/metadata-convergence",
   "storage/kv/journal-crashes",
   "unit/http/server/fast-path",
   "unit/platform/data-directory/data-directory",
@@ -108,6 +108,7 @@ const SLOW = [
   "integration/tls/{renewal,restarting-owner,saved-directory,setup,threads,total-loss}",
   "integration/tunnel/{accounts,opening,routed-neighbours,three-regions}",
   "integration/upstreams/{cached-blobs,edge-reports,follow-meridian,hub-ranges}",
+  "property/policy-work",
   "registry-api/{long-lists,three-nodes}",
   "registry-api/hostile/{advisories,bodies,limits,many,no-effect,slow,wire-limits}",
   "simulation/accounts/{admission,issuer-outage,people,seeds}",
