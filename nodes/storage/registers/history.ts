@@ -56,8 +56,9 @@ export type CheckedMove = Move & { readonly followsGap: boolean };
 
 /** Returns the tag's latest moves, newest first. */
 export async function readHistory(view: View, name: TagName, row: TagRow): Promise<readonly Move[]> {
-  const moves = inCausalOrder(await readMoves(view, name, row));
-  return movesIn(moves, winnerOf(row.register)).slice(0, TAG_HISTORY_MOVES_MAX);
+  const stored = await readMoves(view, name, row);
+  const rows = inCausalOrder(stored);
+  return movesIn(rows, winnerOf(row.register)).filter((_, index) => rows[index] !== stored[TAG_HISTORY_MOVES_MAX]);
 }
 
 /** Like `readHistory`, for callers that must know where moves may be missing. */
@@ -74,13 +75,16 @@ export async function readCoverage(view: View): Promise<Coverage> {
 export function checkMoves(stored: readonly MoveRow[], row: TagRow, coverage: Coverage): readonly CheckedMove[] {
   const rows = inCausalOrder(stored);
   const gaps = gapsAmong(rows, row.register.context, coverage);
+  const unshown = stored[TAG_HISTORY_MOVES_MAX];
+  // Moves are trimmed by timestamp, so one that is dated too late outlasts those that came after it.
+  const followsTrimmed = (index: number): boolean => rows[index + 1] === unshown && index + 2 < rows.length;
   return movesIn(rows, winnerOf(row.register))
-    .slice(0, TAG_HISTORY_MOVES_MAX)
     .map((move, index) =>
-      isPredecessorTrimmed(rows, index)
+      isPredecessorTrimmed(rows, index) || followsTrimmed(index)
         ? { ...move, from: undefined, followsGap: true }
         : { ...move, followsGap: gaps.has(index) },
-    );
+    )
+    .filter((_, index) => rows[index] !== unshown);
 }
 
 /** After a long conflict, a move may have replaced one that is no longer kept. Its `from` then differs between nodes. */

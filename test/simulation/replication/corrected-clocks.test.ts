@@ -4,6 +4,7 @@ import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { encodeHlc } from "../../../nodes/storage/schema/rows.ts";
 import { hlcAt, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { DAY_MS } from "../../../shared/units.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -155,6 +156,22 @@ describe.for([
     await push(last, "fifth");
     expect(await left()).toEqual(["fifth"]);
   });
+});
+
+test("a full history says that moves are missing after a future-dated one that has outlasted them", async () => {
+  const { pass, eu } = await start(ONE);
+  eu.clock.shift(AHEAD_MS);
+  await push(eu, "stable", "misdated");
+  eu.clock.shift(-AHEAD_MS);
+  await pass(2_000);
+  for (let count = 0; count < TAG_HISTORY_MOVES_MAX + 5; count += 1) await push(eu, "stable", `${count}`);
+
+  const moves = await eu.run(async ({ listHistory }) => await listHistory(repo, parseTag("stable")));
+
+  expect(moves.slice(-2)).toMatchObject([
+    { to: named("6").digest, followsGap: true },
+    { to: named("misdated").digest },
+  ]);
 });
 
 test("a release from when all clocks were ahead keeps its digest, and can be pushed again", async () => {
