@@ -1,6 +1,6 @@
 /**
  * Decides which `follow` rules are run. A node keeps state for each rule and each repository that it lists, and YAML
- * aliases and nested braces let a valid policy list millions. No policy that spells out its rules and names reaches
+ * aliases and combined lists in braces let a valid policy list millions. No policy that spells out its rules and names reaches
  * these limits. The images of the other rules are still fetched when they are pulled, and never pruned.
  */
 import type { FollowRule } from "./sections/follow.ts";

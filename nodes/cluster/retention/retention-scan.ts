@@ -114,7 +114,7 @@ export async function scanRepository(
   const { signal, isMarkingOnly = false, reportedMs } = options;
   const { store, ageClock, metadata } = deps;
   const listed = deps.inUse.namesIn(repo);
-  const source = { view: store, origin: metadata.self.origin, ages: ageClock.now() };
+  const source = { view: store, origin: metadata.self.origin, ages: ageClock.now(), timers: deps.timers };
   const stored = await readRetentionFacts(source, repo, policy, signal);
   const ages = ageClock.now();
   const atMs = ages.nowMs;
@@ -243,7 +243,7 @@ export async function planRetention(
       const untilMs = pauseEndMs(pulls, pulledForMsOf(rule), deps.ageClock.now());
       if (untilMs > atMs) totals.pausedUntil = new Date(untilMs).toISOString();
     }
-    await forEachYielding(deps.store, tags, ({ tag }) => countImmutable(rules, policy, repo, tag));
+    await forEachYielding(deps.timers, tags, ({ tag }) => countImmutable(rules, policy, repo, tag));
     const remaining = remainingTags(tags, expired);
     for (const one of expired) {
       const totals = rules.get(keyOf(one.rule));

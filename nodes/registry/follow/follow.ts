@@ -36,7 +36,7 @@ import type { RepositoryFollower } from "./repository-follower.ts";
 
 const CATCH_UP_POLL_MS = 250;
 const OWNER_POLL_MS = 30_000;
-/** The reports of all rules travel in one message. Beyond this, each has only its first problem. */
+/** The reports of all rules travel in one message, so they share this. Each has at least its first problem. */
 const REPORTED_PROBLEMS_MAX = 2_000;
 
 type FollowDeps = FollowerDeps &

@@ -18,6 +18,7 @@ import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { cacheTag } from "../../../shared/policy/tag-cache.ts";
+import type { Timers } from "../../ports/timers.ts";
 import type { Ages } from "../../protocol/ages.ts";
 import {
   decideRetention,
@@ -58,20 +59,25 @@ type Entry = {
 
 type LiveManifest = { readonly digest: Digest; readonly register: Register; readonly hlc: Hlc };
 
-type Source = { readonly view: Store; readonly origin: Origin; readonly ages: Ages };
+type Source = {
+  readonly view: Store;
+  readonly origin: Origin;
+  readonly ages: Ages;
+  readonly timers: Pick<Timers, "yieldIfDue">;
+};
 
 /**
  * Avoids reading tombstones, unless a decision depends on removed tags that the non-deleted index does not list.
  * Returns `undefined` while any manifest is not fully replicated, because its references are unknown.
  */
 export async function readRetentionFacts(
-  { view, origin, ages }: Source,
+  { view, origin, ages, timers }: Source,
   repo: RepositoryName,
   policy: Policy,
   signal: AbortSignal,
 ): Promise<StoredFacts | undefined> {
   const read = async (rows?: NonDeletedRows) => {
-    const scan = new RepositoryScan(view, repo, signal, rows);
+    const scan = new RepositoryScan({ view, timers }, repo, signal, rows);
     if (!(await scan.readManifests())) return undefined;
     const tags = await scan.readTags(policy, origin);
     await scan.readFormerTags(policy);
@@ -117,6 +123,7 @@ class RepositoryScan {
   readonly gaps: { tags: Tag[]; untilMs: number } = { tags: [], untilMs: 0 };
   readonly manifests = new Map<Digest, Entry>();
   readonly #store: Store;
+  readonly #timers: Source["timers"];
   readonly #reader: MetadataReader;
   readonly #repo: RepositoryName;
   readonly #signal: AbortSignal;
@@ -126,8 +133,14 @@ class RepositoryScan {
   /** Moves before this time may be missing from the histories. */
   #trimmedMs = 0;
 
-  constructor(store: Store, repo: RepositoryName, signal: AbortSignal, nonDeleted: NonDeletedRows | undefined) {
+  constructor(
+    { view: store, timers }: Pick<Source, "view" | "timers">,
+    repo: RepositoryName,
+    signal: AbortSignal,
+    nonDeleted: NonDeletedRows | undefined,
+  ) {
     this.#store = store;
+    this.#timers = timers;
     this.#reader = new MetadataReader(store);
     this.#repo = repo;
     this.#signal = signal;
@@ -167,7 +180,7 @@ class RepositoryScan {
       this.#signal.throwIfAborted();
       const tag = keys.tagPart(key, 1);
       cacheTag(policy, repo, tag);
-      await this.#store.yieldIfDue();
+      await this.#timers.yieldIfDue();
       const row = decodeTagRow(value);
       const winner = winnerOf(row.register);
       const digest = targetOf(winner);
@@ -198,7 +211,7 @@ class RepositoryScan {
       else if (subjectOfTag(past.tag) === undefined) {
         entry.formerTags.push(past.tag);
         cacheTag(policy, this.#repo, past.tag);
-        await this.#store.yieldIfDue();
+        await this.#timers.yieldIfDue();
       }
     }
   }

@@ -12,7 +12,7 @@ import { parseRule, type Rule } from "../rule.ts";
 
 const DEFAULT_EVERY = "15m";
 const LIBRARY = "library/";
-/** A list of names is written out if that makes it at most so many times longer. Nested lists multiply. */
+/** A list of names is written out if that makes it at most so many times longer. Several lists multiply. */
 const LIST_GROWTH_MAX = 8;
 
 export const FOLLOW_RULE = closedObject({

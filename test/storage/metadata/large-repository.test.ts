@@ -60,7 +60,7 @@ test("retention reads manifests in batches", async () => {
   const { store, calls } = countedStore();
   const source = { view: store, origin: metadata.self.origin, ages: new Ages({ wallMs: 0, runningMs: 0 }, []) };
 
-  const facts = await readRetentionFacts(source, REPO, UNKNOWN_POLICY, signal);
+  const facts = await readRetentionFacts({ ...source, timers: store }, REPO, UNKNOWN_POLICY, signal);
 
   expect(new Set(facts?.manifests.keys())).toEqual(new Set(all.map(({ digest }) => digest)));
   expect(facts?.manifests.get(child.digest)?.parents).toEqual([index.digest]);
