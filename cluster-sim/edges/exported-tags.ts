@@ -1,7 +1,7 @@
 /** Checks the target of the export. It takes only whole images, and keeps what the hub deletes. */
 import type { SyncProblem } from "../../shared/api/sync.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
-import { hasSeen, type TagKey } from "../model/oracle.ts";
+import { hasSeen, type TagKey, type Written } from "../model/oracle.ts";
 import { SimTarget } from "../ports/sim-export-targets.ts";
 import type { Checking } from "./checking.ts";
 import { imageName } from "./edge-store.ts";
@@ -13,6 +13,8 @@ export class ExportedTags {
   readonly #stripsPrefix: boolean;
   /** By `NAME:TAG`, the node that has set it last. */
   readonly #writers = new Map<string, string>();
+  /** By `NODE NAME:TAG DIGEST`, the hub's writes of the tag when that node last read it there, to export that image. */
+  readonly #writesAtRead = new Map<string, readonly Written[]>();
 
   constructor(deps: Checking, stripsPrefix: boolean) {
     this.#deps = deps;
@@ -20,6 +22,10 @@ export class ExportedTags {
     this.target = new SimTarget(deps.world);
     this.target.checksConditions = deps.world.prngFor("export target").chance(0.5);
     this.target.onTag = (name, digest, node, isOvertaken) => this.#checkMove(name, digest, node, isOvertaken);
+    this.target.onResolve = (name, digest, node) => {
+      const key = this.#keyOf(name);
+      if (key !== undefined) this.#writesAtRead.set(`${node} ${name} ${digest}`, [...deps.hub.oracle.writesTo(key)]);
+    };
   }
 
   /**
@@ -53,7 +59,7 @@ export class ExportedTags {
   /** Each side of a partition exports its own pushes, so only a write that the target's has replaced counts as older. */
   #checkMove(name: string, digest: Digest, node: string, isOvertaken: boolean): void {
     const { hub, findings, note, count } = this.#deps;
-    const key = hub.tags().find((one) => `${this.#remoteOf(one)}:${one.tag}` === name);
+    const key = this.#keyOf(name);
     const before = this.target.tags.get(name);
     const what = `${node} moves ${name} from ${imageName(before)} to ${imageName(digest)}`;
     note(node, what);
@@ -64,10 +70,17 @@ export class ExportedTags {
     if (isOvertaken && lastWriter !== node) return count("exports overtaken");
     count("checked exports");
     const writesOf = (image: Digest) => hub.oracle.writesTo(key).filter(({ version }) => digestIn(version) === image);
-    const isOlder = writesOf(before).every((held) =>
-      writesOf(digest).every(({ version }) => hasSeen(held, version.dot)),
-    );
-    if (isOlder) findings.add("no exported tag goes back", what);
+    const replacesExport = (held: Written): boolean =>
+      writesOf(digest).every(({ version }) => hasSeen(held, version.dot));
+    if (writesOf(before).every(replacesExport)) return findings.add("no exported tag goes back", what);
+    // Nothing can stop an export for a rollback that is made after its last check.
+    const known = this.#writesAtRead.get(`${node} ${name} ${digest}`) ?? [];
+    const isUndone = known.some((held) => digestIn(held.version) === before && replacesExport(held));
+    if (isUndone) findings.add("no export undoes a rollback", what);
+  }
+
+  #keyOf(name: string): TagKey | undefined {
+    return this.#deps.hub.tags().find((one) => `${this.#remoteOf(one)}:${one.tag}` === name);
   }
 
   #remoteOf({ repo }: TagKey): string {

@@ -72,12 +72,29 @@ export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number
     const forMs = prng.integer(1_000, 6_000) + (forgets && kind === "offline" ? FORGETTING_MS : 0);
     steps.push({ atMs, kind, ...where, ...subject, ...(kind === "promote" ? { tag } : {}), forMs });
   }
-  const plan = { filters, every: prng.pick(["5s", "30s"]), stripsPrefix: prng.chance(0.5), steps };
+  const plan = { filters, every: prng.pick(["5s", "30s"]), stripsPrefix: prng.chance(0.5) };
+  const rollback = planQueuedRollback(prng.branch("queued rollback"), steps, nodes);
   return {
     ...plan,
+    steps: [...steps, ...rollback].toSorted((left, right) => left.atMs - right.atMs),
     deltaFaults: ["none", ...DELTA_FAULTS.filter(() => prng.chance(0.5))],
     gate: planGate(prng.branch("security"), nodes),
   };
+}
+
+/** Rolls a release back behind a cut, while its export is queued. Independent draws almost never come to that. */
+function planQueuedRollback(prng: Prng, steps: readonly EdgeStep[], nodes: readonly NodeId[]): readonly EdgeStep[] {
+  const [good, bad] = steps.filter(({ kind, repo }) => repo === "shop/app" && WRITES.some((one) => one === kind));
+  if (good === undefined || bad === undefined || !prng.chance(0.5)) return [];
+  const [tag, node, releasedMs] = ["live", prng.pick(nodes), bad.atMs + 1_000];
+  const cutMs = releasedMs + prng.integer(100, 1_500);
+  return [
+    { ...good, kind: "promote", tag, atMs: good.atMs + 1_000 },
+    { ...bad, kind: "target-down", atMs: releasedMs, forMs: prng.integer(2_000, 5_000) },
+    { ...bad, kind: "promote", tag, atMs: releasedMs },
+    { ...bad, kind: "cut", node, atMs: cutMs, forMs: prng.integer(8_000, 16_000) },
+    { ...good, kind: "promote", tag, node, atMs: cutMs + prng.integer(1, 500) },
+  ];
 }
 
 function planGate(prng: Prng, nodes: readonly NodeId[]): EdgePlan["gate"] {

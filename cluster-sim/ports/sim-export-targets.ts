@@ -33,6 +33,8 @@ export class SimTarget {
   fault: (request: TargetRequest) => UpstreamError | undefined = () => undefined;
   /** Called before `node` sets `NAME:TAG`. `isOvertaken`: the write has a condition that fails, and is ignored. */
   onTag: (name: string, digest: Digest, node: string, isOvertaken: boolean) => void = () => undefined;
+  /** Called when `node` reads `NAME:TAG`, before it sets it to `beforePush`. */
+  onResolve: (name: string, beforePush: Digest | undefined, node: string) => void = () => undefined;
   onManifest: (digest: Digest) => void = () => undefined;
   readonly #timers: SimTimers;
 
@@ -51,13 +53,14 @@ export class SimTarget {
       return `${remote}${name.includes(":") ? "@" : ":"}${name}`;
     };
     return {
-      resolve: async (target, { reference }, signal) => {
+      resolve: async (target, { reference, beforePush }, signal) => {
         const key = await arrive(
           "resolve",
           target,
           reference.kind === "tag" ? reference.tag : reference.digest,
           signal,
         );
+        if (reference.kind === "tag") this.onResolve(key, beforePush, node);
         const found = this.tags.get(key) ?? this.manifests.get(key)?.digest;
         return this.withheld.has(found ?? "") ? "withheld" : found;
       },

@@ -32,8 +32,6 @@ export type QueuedImage = ManifestName & {
   isUntried: boolean;
   /** Whether this node must export the image even if another node owns the repository. */
   isForced: boolean;
-  /** Whether the tags are known to be current: this node saw them move, or had just reached every member. */
-  isRecent: boolean;
   deferredUntilMs: number | undefined;
   delay: RetryState | undefined;
 };
@@ -72,14 +70,13 @@ export class ExportBacklog {
     return this.#images.has(formatManifestName(name));
   }
 
-  add({ repo, digest }: ManifestName, reference: string, reason: ExportReason, reachedAllMembers: boolean): void {
+  add({ repo, digest }: ManifestName, reference: string, reason: ExportReason): void {
     const known = { repo, digest, reference, sinceMs: this.#clock.wallMs(), isUntried: true, isForced: false };
-    const fresh = { ...known, isRecent: false, deferredUntilMs: undefined, delay: undefined };
+    const fresh = { ...known, deferredUntilMs: undefined, delay: undefined };
     const image = this.#images.getOrInsert(formatManifestName(known), fresh);
     image.reference = reference;
     image.isUntried = true;
     image.isForced ||= reason === "forced";
-    image.isRecent ||= reason === "changed" || reachedAllMembers;
     if (reason === "changed") this.#changed.add(image);
   }
 

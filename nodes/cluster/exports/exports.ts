@@ -21,7 +21,6 @@ import type { FeedPage } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
-import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -32,15 +31,14 @@ import { toExportFailure } from "./export-failure.ts";
 import { mayExport } from "./exported-names.ts";
 import { ImageExport, type ImageExportDeps } from "./image-export.ts";
 import { TagLocks } from "./tag-locks.ts";
+import { UnreachableMembers } from "./unreachable-members.ts";
 
 const BATCH_MS = 100;
 const POLL_MS = 1_000;
 const RUN_POLL_MS = 100;
-/** How long contact with all members counts as recent: enough for a failover, too short for a manual rollback. */
-const RECENT_CONTACT_MS = 30_000;
 const DEFER_DELAY = { leastMs: 1_000, spreadMs: 4_000 };
 
-type ExportsDeps = Omit<ImageExportDeps, "images" | "targets" | "tagLocks"> &
+type ExportsDeps = Omit<ImageExportDeps, "images" | "targets" | "tagLocks" | "unreachable"> &
   Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "exportTargets"> & {
     readonly feed: ImageFeed;
     readonly workers: Workers;
@@ -67,14 +65,15 @@ export class Exports implements SyncWork {
   readonly #ring: () => Ring;
   readonly #wakeup = new Notifier();
   readonly #tagLocks = new TagLocks();
+  readonly #unreachable: UnreachableMembers;
   #jobs: readonly RuleJob[] = [];
-  #lastFullContactMs = Number.NEGATIVE_INFINITY;
   /** Decides which repositories this node exports; `undefined` while nothing may be exported. */
   #owners: ExportOwners | undefined;
 
   constructor(deps: ExportsDeps) {
     this.#deps = deps;
     this.#ring = currentRing(deps.membership);
+    this.#unreachable = new UnreachableMembers(deps);
     this.#subscription = deps.feed.subscribe({
       name: "export-feed",
       batchMs: BATCH_MS,
@@ -172,20 +171,10 @@ export class Exports implements SyncWork {
   }
 
   #enqueue(image: ImageRoot, why: ExportReason): void {
-    const reachedAllMembers = this.#hasRecentContact();
     for (const { rule, backlog } of this.#jobsFor(image.repo).filter((job) => mayExport(job.rule, image))) {
-      backlog.add(
-        image,
-        image.tags.find((tag) => rule.tags?.matches(tag) ?? true) ?? image.digest,
-        why,
-        reachedAllMembers,
-      );
+      backlog.add(image, image.tags.find((tag) => rule.tags?.matches(tag) ?? true) ?? image.digest, why);
       this.#subscription.pending.add(image);
     }
-  }
-
-  #hasRecentContact(): boolean {
-    return this.#deps.clock.monotonicMs() - this.#lastFullContactMs < RECENT_CONTACT_MS;
   }
 
   #clearPending(name: ManifestName): void {
@@ -224,13 +213,10 @@ export class Exports implements SyncWork {
 
   /** Exports pause while the node is catching up or cannot read the policy: it could miss a new region ban or gate. */
   #updateOwners(): void {
-    const { policy, startCatchUp, metadata, directory, membership, clock, isRescue } = this.#deps;
+    const { policy, startCatchUp, metadata, directory, isRescue } = this.#deps;
     const before = this.#owners;
     const isReady = !isRescue && startCatchUp.check().isPassing && policy.unreadable() === undefined;
     const reached = directory.reachable().map(({ nodeInfo }) => nodeInfo);
-    const names = new Set(reached.map(({ node }) => node));
-    const reachesAll = otherMembers(directory, membership).every(({ node }) => names.has(node));
-    if (reachesAll) this.#lastFullContactMs = clock.monotonicMs();
     this.#owners = isReady ? new ExportOwners(this.#ring(), metadata.self, reached) : undefined;
     if (before?.fingerprint === this.#owners?.fingerprint) return;
     for (const { backlog } of this.#jobs) backlog.retryAll();
@@ -250,13 +236,14 @@ export class Exports implements SyncWork {
       const targets = await exportTargets.load();
       const isWanted = this.#jobsFor(repo).includes(job) && (queued.isForced || this.#ownsRepo(repo));
       const [image] = isWanted ? await feed.images.graphOf(repo).asRoot(digest) : [];
-      const request = image && {
-        rule,
-        image,
-        isRecent: queued.isRecent,
-        mayDefer: queued.deferredUntilMs === undefined,
+      const request = image && { rule, image, mayDefer: queued.deferredUntilMs === undefined };
+      const deps = {
+        ...this.#deps,
+        images: feed.images,
+        targets,
+        tagLocks: this.#tagLocks,
+        unreachable: this.#unreachable,
       };
-      const deps = { ...this.#deps, images: feed.images, targets, tagLocks: this.#tagLocks };
       attempt = request && new ImageExport(deps, request, signal);
       await attempt?.run();
       if (attempt?.isDeferred !== true) backlog.succeed(queued, attempt !== undefined);
@@ -272,7 +259,7 @@ export class Exports implements SyncWork {
     for (const successor of attempt?.successors ?? []) {
       const name = { repo, digest: successor };
       // The owner may have exported the successor already, and cannot know that this node has written after it.
-      if (!this.#ownsRepo(repo)) backlog.add(name, queued.reference, "forced", this.#hasRecentContact());
+      if (!this.#ownsRepo(repo)) backlog.add(name, queued.reference, "forced");
       this.#subscription.addPending(name);
     }
     this.#clearPending(queued);

@@ -6,15 +6,18 @@
  * Moving a tag at the target is the only write that can do harm, in four ways:
  *
  * - Somebody else has set the tag (`tag-claim.ts`). That is a conflict, unless the rule has `overwrite`.
- * - A stale node would revert the tag, so it runs a sync barrier first. It skips that only if its view is recent and
- *   the replaced digest is in the local tag history. With an older view, that digest may be another node's rollback.
+ * - A stale node would revert the tag, or undo a rollback: the target then shows an earlier digest, as if nothing had been
+ *   exported yet. So every move follows a barrier. Waiting for all members would stop the moves for a whole outage, so
+ *   it does without unreachable ones for some writes that they have missed (`#mayMoveWithout`).
  * - A write can arrive after a newer one. So a node writes each tag in turn, and on the condition that it still names what
  *   was read. If the target cannot check that, nothing stops another node's write that is on its way. The tag then goes
  *   back until that node learns of the move (`successors`), or until a partition ends and the owner compares again.
  * - Two registries that export to each other could swap two digests for ever. So a move to an image that the target
  *   had already is `deferred` once, for a random time in which the other side's move arrives.
  */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { isCosignTag, isDigestTag, keepsEntries } from "../../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -24,6 +27,7 @@ import { type ExportRule, whyBarred } from "../../../shared/policy/sections/expo
 import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { TRIVY_REPORT } from "../../../shared/security/content-kind.ts";
 import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
+import type { Clock } from "../../ports/clock.ts";
 import type { ExportedManifest, ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
 import type { UpstreamManifest } from "../../ports/upstreams.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
@@ -35,20 +39,24 @@ import {
   subjectOfTag,
 } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.ts";
+import { readBarrier, type SyncBarrierDeps } from "../replication/sync-barrier.ts";
 import { BlobContent } from "../scanning/blob-content.ts";
 import type { Transfers } from "../transfer/transfers.ts";
 import { combineFailures, ExportFailure, ScanPending, TagConflicts, toExportFailure } from "./export-failure.ts";
 import { referencesFor, targetFor } from "./exported-names.ts";
 import { type AtTarget, claimOf, type TagClaim } from "./tag-claim.ts";
 import type { TagLocks } from "./tag-locks.ts";
+import type { UnreachableMembers } from "./unreachable-members.ts";
 
 const BLOB_CONCURRENCY = 3;
 const BARRIER_TIMEOUT_MS = 5_000;
+/** Enough for a move whose layers are at the target, also if it is deferred once. */
+const NEW_WRITE_MS = 15_000;
 
 type GateViolation = { readonly reason: string; readonly message: string };
 
 export type ImageExportDeps = SyncBarrierDeps & {
+  readonly clock: Clock;
   readonly metadata: Metadata;
   readonly images: Images;
   readonly policy: PolicyView;
@@ -65,13 +73,13 @@ export type ImageExportDeps = SyncBarrierDeps & {
   readonly evidence: { fetchSignaturesOf(from: UpstreamRepository, subject: Digest): Promise<readonly Error[]> };
   readonly targets: ExportTargets;
   readonly tagLocks: TagLocks;
+  readonly unreachable: UnreachableMembers;
 };
 
 type ExportRequest = {
   readonly rule: ExportRule;
   readonly image: ImageRoot;
   readonly mayDefer: boolean;
-  readonly isRecent: boolean;
 };
 
 /** A manifest whose parts are at the target, with the tags that it has yet to get there. */
@@ -93,18 +101,16 @@ export class ImageExport {
   readonly #rule: ExportRule;
   readonly #image: ImageRoot;
   readonly #mayDefer: boolean;
-  readonly #isRecent: boolean;
   readonly #signal: AbortSignal;
   readonly #graph: RepositoryGraph;
   readonly #sent = new Set<Digest>();
   readonly #failures: ExportFailure[] = [];
 
-  constructor(deps: ImageExportDeps, { rule, image, mayDefer, isRecent }: ExportRequest, signal: AbortSignal) {
+  constructor(deps: ImageExportDeps, { rule, image, mayDefer }: ExportRequest, signal: AbortSignal) {
     this.#deps = deps;
     this.#rule = rule;
     this.#image = image;
     this.#mayDefer = mayDefer;
-    this.#isRecent = isRecent;
     this.#signal = signal;
     this.#graph = deps.images.graphOf(image.repo);
   }
@@ -315,11 +321,8 @@ export class ImageExport {
       const atTarget = await targets.manifest(this.#target, replaced, this.#signal);
       if (keepsEntries(atTarget, await this.#manifest(digest))) return;
     }
-    const isInLocalHistory =
-      replaced !== "withheld" && (await metadata.reader.hasNamed(this.#image.repo, tag, replaced));
-    if (isInLocalHistory && this.#isRecent) return;
-    const unresponsive = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#signal);
-    if (unresponsive.length > 0) {
+    const unresponsive = await readBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#signal);
+    if (unresponsive.length > 0 && !(await this.#mayMoveWithout(unresponsive, tag, replaced))) {
       const message = `the tag ${tag} names an image there that may come from ${unresponsive.join(", ")}, which cannot be reached`;
       throw new ExportFailure("unreachable", message);
     }
@@ -328,6 +331,22 @@ export class ImageExport {
     const claim = await this.#claimOf(tag, replaced, digest);
     if (claim === "ours" || (await metadata.reader.tag(this.#image.repo, tag))?.digest !== digest) return;
     throw refusalToReplace(tag, replaced, claim);
+  }
+
+  /**
+   * Members cannot have rolled back a write that they have missed, but they may have moved the tag after it. So the target
+   * must show what such a write has replaced, or the write must be so new that a later one would be an ordinary conflict.
+   */
+  async #mayMoveWithout(members: readonly NodeId[], tag: Tag, replaced: AtTarget): Promise<boolean> {
+    const { metadata, unreachable, clock } = this.#deps;
+    const { repo } = this.#image;
+    const missed = (await metadata.reader.history(repo, tag)).filter(({ at }) => unreachable.haveMissed(members, at));
+    const current = missed.find(({ outcome }) => outcome === "current");
+    if (current === undefined || replaced === "withheld") return false;
+    if (missed.some(({ from }) => from === replaced)) return true;
+    return (
+      clock.wallMs() - wallMsOf(current.at) < NEW_WRITE_MS && (await metadata.reader.hasNamed(repo, tag, replaced))
+    );
   }
 
   async #claimOf(tag: Tag, replaced: AtTarget, digest: Digest): Promise<TagClaim> {

@@ -132,20 +132,23 @@ test("an outage shows since when it lasts, costs few requests, and is made up fo
   expect(target.requests).toEqual([]);
 });
 
-test("another node takes over what a dead one has left undone", async () => {
+test("another node takes over what a dead one has left undone, but a move only when it is pushed again", async () => {
   const replication = [{ match: "**", regions: { "*": "eager" as const } }];
   const { cluster, world, target, eu } = await exporting(["eu-1", "us-1", "ap-1"], { ...POLICY, replication });
   await push(eu, "prod/app:v1", ONE);
   await world.runFor(3_000);
   const [writer, other] = writerAndOther(cluster);
   target.fault = () => new UpstreamError("unreachable", "down");
-  await push(other, "prod/app:v1", TWO);
+  for (const tag of ["v1", "v2"]) await push(other, `prod/app:${tag}`, TWO);
   await world.runFor(10_000);
   await writer.crash();
   target.fault = () => undefined;
   await world.runFor(30_000);
 
-  expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": TWO[0].digest });
+  expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": ONE[0].digest, "mirror/prod/app:v2": TWO[0].digest });
+  await push(other, "prod/app:v1", TWO);
+  await world.runFor(10_000);
+  expect(tagsAt(cluster)).toMatchObject({ "mirror/prod/app:v1": TWO[0].digest });
 });
 
 test("both sides of a cut export their pushes, and the side that is behind sets no tag back", async () => {
@@ -154,6 +157,7 @@ test("both sides of a cut export their pushes, and the side that is behind sets 
   await world.runFor(3_000);
   const [writer, other] = writerAndOther(cluster);
   const heal = cluster.isolate(other);
+  await world.runFor(10_000);
   await push(writer, "prod/app:latest", TWO);
   await push(other, "prod/app:v3", THREE);
   await world.runFor(60_000);
@@ -185,6 +189,63 @@ test("a node that has missed a rollback does not undo it at the target", async (
 
   expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:live": ONE[0].digest });
   expect((await statusAt(us)).problems).toMatchObject([{ message: expect.stringContaining("may come from eu-1") }]);
+});
+
+/** Exports ONE and TWO as `live`. The target then fails for one node, whose next export stays queued. */
+async function startWithQueue() {
+  const started = await exporting(["eu-1", "us-1"]);
+  const { cluster, world, target, eu } = started;
+  for (const image of [ONE, TWO]) {
+    await push(eu, "prod/app:live", image);
+    await world.runFor(10_000);
+  }
+  const [queuing, other] = writerAndOther(cluster);
+  target.fault = ({ node }) => (node === queuing.name ? new UpstreamError("unreachable", "down") : undefined);
+  const resume = async (): Promise<string | undefined> => {
+    await world.runFor(20_000);
+    target.fault = () => undefined;
+    await world.runFor(60_000);
+    return tagsAt(cluster)["mirror/prod/app:live"];
+  };
+  return { ...started, queuing, other, resume };
+}
+
+test("a queued export does not undo a rollback on the other side of a cut", async () => {
+  const { cluster, world, queuing, other, resume } = await startWithQueue();
+  await push(queuing, "prod/app:live", THREE);
+  await world.runFor(1_000);
+  const heal = cluster.isolate(queuing);
+  await push(other, "prod/app:live", TWO);
+
+  expect(await resume()).toBe(TWO[0].digest);
+  heal();
+  expect(await resume()).toBe(TWO[0].digest);
+  expect(await statusAt(queuing)).toMatchObject({ state: "current", problems: [] });
+});
+
+test.for([
+  ["a new image", THREE],
+  ["the image that is rolled back", TWO],
+] as const)("nor does the queued export of %s that was pushed during the cut", async ([, image]) => {
+  const { cluster, world, queuing, other, resume } = await startWithQueue();
+  cluster.isolate(queuing);
+  await world.runFor(10_000);
+  await push(queuing, "prod/app:live", image);
+  await world.runFor(1_000);
+  await push(other, "prod/app:live", ONE);
+
+  expect(await resume()).toBe(ONE[0].digest);
+});
+
+test("while a member is down, new moves and rollbacks are exported", async () => {
+  const { world, queuing, other, resume } = await startWithQueue();
+  await other.crash();
+  await world.runFor(10_000);
+
+  for (const images of [[THREE], [TWO, ONE]]) {
+    for (const image of images) await push(queuing, "prod/app:live", image);
+    expect(await resume()).toBe(images.at(-1)?.[0].digest);
+  }
 });
 
 test("a refused repository or tag holds up no other, and `sync run` tries it at once", async () => {

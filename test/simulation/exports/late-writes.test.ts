@@ -5,6 +5,8 @@ import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-clu
 
 const [ONE, TWO, THREE] = [built("1"), built("2"), built("3")];
 const LATE_MS = 20_000;
+/** A move that is made before a node has noticed a partition is not exported during it. */
+const NOTICED_MS = 8_000;
 
 async function start() {
   const cluster = await SimCluster.start(["eu-1", "us-1"]);
@@ -26,23 +28,27 @@ async function start() {
 }
 
 test.for([
-  ["moves", "latest"],
-  ["creates", "new"],
-] as const)("a late write that %s a tag does not undo that of the other side of a partition", async ([, tag]) => {
-  const { cluster, world, owner, other, written, delayNextWrite } = await start();
-  delayNextWrite(owner, tag);
-  await push(owner, `prod/app:${tag}`, TWO);
-  await world.runFor(2_000);
-  const heal = cluster.isolate(owner);
-  await push(other, `prod/app:${tag}`, THREE);
-  await world.runFor(60_000);
-  expect(written).toEqual([THREE[0].digest]);
+  ["moves", "latest", NOTICED_MS],
+  ["creates", "new", 0],
+] as const)(
+  "a late write that %s a tag does not undo that of the other side of a partition",
+  async ([, tag, pauseMs]) => {
+    const { cluster, world, owner, other, written, delayNextWrite } = await start();
+    delayNextWrite(owner, tag);
+    await push(owner, `prod/app:${tag}`, TWO);
+    await world.runFor(2_000);
+    const heal = cluster.isolate(owner);
+    await world.runFor(pauseMs);
+    await push(other, `prod/app:${tag}`, THREE);
+    await world.runFor(60_000);
+    expect(written).toEqual([THREE[0].digest]);
 
-  heal();
-  await world.runFor(60_000);
-  expect(written).toEqual([THREE[0].digest]);
-  expect(await statusAt(owner)).toMatchObject({ state: "current", problems: [] });
-});
+    heal();
+    await world.runFor(60_000);
+    expect(written).toEqual([THREE[0].digest]);
+    expect(await statusAt(owner)).toMatchObject({ state: "current", problems: [] });
+  },
+);
 
 test("a node's next write waits for its late one, even at a target that ignores conditions", async () => {
   const { world, target, owner, written, delayNextWrite } = await start();
@@ -63,6 +69,7 @@ test("a write that is refused because an older one has arrived first is repeated
   await push(owner, "prod/app:latest", TWO);
   await world.runFor(2_000);
   cluster.isolate(owner);
+  await world.runFor(NOTICED_MS);
   await push(other, "prod/app:latest", THREE);
   await world.runFor(60_000);
 
@@ -78,6 +85,7 @@ test("a target that ignores conditions gets the newer image again when the parti
   await push(owner, "prod/app:latest", TWO);
   await world.runFor(2_000);
   const heal = cluster.isolate(owner);
+  await world.runFor(NOTICED_MS);
   await push(other, "prod/app:latest", THREE);
   await world.runFor(60_000);
   heal();

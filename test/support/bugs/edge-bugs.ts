@@ -62,11 +62,20 @@ export const EDGE_BUGS = [
   {
     name: "export a tag from a node that is behind",
     file: `${EXPORTS}/image-export.ts`,
-    correct: "if (isInLocalHistory && this.#isRecent) return;",
-    wrong: "return;",
+    correct: "const unresponsive = await readBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#signal);",
+    wrong: "const unresponsive = [];",
     breaks: "no exported tag goes back",
     scenario,
     seed: 4,
+  },
+  {
+    name: "export a queued move without the members that may have rolled it back",
+    file: `${EXPORTS}/unreachable-members.ts`,
+    correct: "written >= this.#since && written < now && !members.some((node) => this.#reached.has(node))",
+    wrong: "true",
+    breaks: "no export undoes a rollback",
+    scenario,
+    seed: 10,
   },
   {
     name: "forget to export a rollback",
