@@ -37,6 +37,7 @@ import { Reports } from "../checkers/reports.ts";
 import { Sessions } from "../checkers/sessions.ts";
 import { Staleness } from "../checkers/staleness.ts";
 import { checkTagHistories } from "../checkers/tag-histories.ts";
+import { WholePushes } from "../checkers/whole-pushes.ts";
 import { DrillsRun } from "../drills/drills-run.ts";
 import { EdgesRun } from "../edges/edges-run.ts";
 import { Faults } from "../faults/faults.ts";
@@ -128,6 +129,7 @@ class Run {
   readonly #hostDeps: HostDeps;
   readonly #workload: Workload;
   readonly #durability: Durability;
+  readonly #wholePushes: WholePushes;
   readonly #sessions: Sessions;
   readonly #honesty: Honesty;
   readonly #convergence: Convergence;
@@ -170,6 +172,7 @@ class Run {
     this.#findings = findings;
     const durability = new Durability(this.#oracle, findings);
     this.#durability = durability;
+    this.#wholePushes = new WholePushes(this.#oracle, findings);
 
     const deps = {
       world,
@@ -244,7 +247,11 @@ class Run {
       traceHash: this.#trace.end(),
       virtualMs,
       ops: this.#oracle.size,
-      requests: { ...this.#workload.counts, ...countForgetting(this.#oracle, this.#probes) },
+      requests: {
+        ...this.#workload.counts,
+        ...this.#wholePushes.counts,
+        ...countForgetting(this.#oracle, this.#probes),
+      },
       probes: this.#probes.counts,
       agreedAfterMs,
       foundAtMs: this.#foundAtMs,
@@ -301,7 +308,10 @@ class Run {
     if (oracle.floor() !== floor) {
       checkFloorKnown({ hosts: [...this.#hosts.values()], oracle, findings: this.#findings }, this.#story.faults);
     }
-    if (oracle.size > known) this.#lastChangeMs = this.#world.nowMs;
+    if (oracle.size > known) {
+      this.#lastChangeMs = this.#world.nowMs;
+      this.#wholePushes.written(op, holder);
+    }
     this.#note(holder.name, `holds an op of ${op.length} bytes, and so do ${oracle.size}`);
   }
 
@@ -438,6 +448,8 @@ class Run {
     const agreedAtMs = await this.#world.run(this.#within(END_MS_MAX, this.#convergence.reached(LIVENESS_MS_MAX)));
     if (agreedAtMs === undefined) return undefined;
     const agreedAfterMs = agreedAtMs - this.#lastChangeMs;
+    // A lost disk takes with it the record of which write its node had seen.
+    if (!this.#hasLost) this.#wholePushes.checkHealed();
     if (this.#story.settings.buildMs !== undefined) {
       await this.#world.run(this.#within(END_MS_MAX, this.#members.settled()));
       await this.#world.run(this.#writable());

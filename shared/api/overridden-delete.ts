@@ -9,7 +9,7 @@ export const DeletedSchema = Type.Object({
 });
 export type DeletedJson = Static<typeof DeletedSchema>;
 
-/** Deletes that lost to a concurrent tag write (add-wins), by `repo:tag@reference`. `tagged` is that write's time. */
+/** Deletes that lost to a concurrent tag or push (add-wins), by `repo:reference@part`. `tagged` is that write's time. */
 export const OVERRIDDEN_DELETES = defineCollection(
   "overruled-deletes",
   Type.Object({ tagged: Type.String(), deleted: DeletedSchema }),

@@ -128,11 +128,11 @@ export const ConflictsSchema = Type.Object({
   overruledDeletes: optionalList(
     Type.Object({
       name: text("Repository."),
-      tag: text("The tag that has kept its image."),
+      tag: text("The tag that has kept its image, or the digest of an image that was pushed without one."),
       tagged: VERSION,
       deleted: DeletedSchema,
     }),
-    "Deletes that lost against a concurrent tag. They begin on the page of the last conflict.",
+    "Deletes that lost against a concurrent tag or push. They begin on the page of the last conflict.",
   ),
   next: NEXT_PAGE,
 });

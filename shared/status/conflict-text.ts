@@ -15,3 +15,8 @@ export function countConflicts({ conflicts, overruledDeletes, next }: ConflictsJ
 export function hasDeleteSide({ winner, losers }: ConflictsJson["conflicts"][number]): boolean {
   return [winner, ...losers].some(({ digest }) => digest === undefined);
 }
+
+/** The `tag` of an overruled delete may be a digest. */
+export function imageNameOf({ name, tag }: { readonly name: string; readonly tag: string }): string {
+  return `${name}${tag.includes(":") ? "@" : ":"}${tag}`;
+}

@@ -3,7 +3,7 @@ import type { CopiesJson, ImageCopiesJson, UnderReplicatedJson } from "../api/co
 import type { ConflictsJson } from "../api/repositories.ts";
 import { pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
-import { hasDeleteSide } from "./conflict-text.ts";
+import { hasDeleteSide, imageNameOf } from "./conflict-text.ts";
 import { describeRepair } from "./progress-text.ts";
 
 /** Whether `meridian copies` and the console's page of that name list all images of the alert. */
@@ -66,7 +66,7 @@ export function* conflictAlerts(page: ConflictsJson | undefined): Iterable<Alert
   }
   const { conflicts, overruledDeletes = [], next } = page;
   const imagesOf = (tags: readonly { readonly name: string; readonly tag: string }[]) =>
-    Array.from(new Set(tags.map(({ name, tag }) => `${name}:${tag}`)), (image) => ({ image }));
+    Array.from(new Set(tags.map(imageNameOf)), (image) => ({ image }));
   // The API lists overridden deletes after the last conflict.
   const prefix = next === undefined ? "" : "more than ";
   if (conflicts.length > 0) {
@@ -79,8 +79,8 @@ export function* conflictAlerts(page: ConflictsJson | undefined): Iterable<Alert
   }
   if (overruledDeletes.length === 0) return;
   yield warning("overruled-deletes", `${prefix}${pluralize(overruledDeletes.length, "overruled delete")}`, {
-    cause: "these images were tagged while another node deleted them, and stay",
-    advice: "push the tag again, or delete it",
+    cause: "these images were tagged or pushed while another node deleted them or a part of them, and stay",
+    advice: "push each again, or delete it",
     images: imagesOf(overruledDeletes),
   });
 }

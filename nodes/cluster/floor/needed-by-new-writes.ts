@@ -16,7 +16,7 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { ManifestKey } from "../../ports/forgotten.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
-import { type TagDependency, tagsNeeding } from "../../storage/images/tags-needing.ts";
+import { type Dependency, tagsNeeding } from "../../storage/images/writes-needing.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { readFirstPushMs } from "../../storage/registers/former-tags.ts";
@@ -56,7 +56,7 @@ export async function findAttachmentClaims(
   const readmissions = readmissionsOf(await reader.document(READMISSIONS, self.node));
   const sinceFloor = readmissions.filter(({ held }) => held.covers(removable));
   if (sinceFloor.length === 0) return [];
-  const isUnreplicated = ({ role, version: { author, dot } }: TagDependency): boolean =>
+  const isUnreplicated = ({ role, version: { author, dot } }: Dependency): boolean =>
     role !== "attachment" && author.node === self.node && sinceFloor.some(({ held }) => !held.includes(dot));
 
   const claims: AttachmentClaim[] = [];
@@ -66,7 +66,9 @@ export async function findAttachmentClaims(
     for (const image of await signedBy(reader, key)) {
       const tags = (await Array.fromAsync(tagsNeeding(reader, image))).filter(isUnreplicated);
       if (tags.length === 0) continue;
-      const isImmutable = tags.some(({ repo, tag }) => firstMatch(policy.current().immutable, repo, tag) !== undefined);
+      const isImmutable = tags.some(
+        ({ repo, reference }) => firstMatch(policy.current().immutable, repo, reference) !== undefined,
+      );
       // Nodes differ a little about a first push, so the peer's must also be later than the attachment.
       const sinceMs = Math.max(wallMsOf(attached.hlc), (await readFirstPushMs(reader.view, image)) ?? 0);
       claims.push({ key, image, sinceMs: isImmutable ? undefined : sinceMs });

@@ -10,7 +10,7 @@ import { apiRoute } from "./api-route.ts";
 export const CONFLICT_ROUTES: readonly Route[] = [
   apiRoute(REPOSITORIES_API.conflicts, {
     access: "catalog",
-    summary: "Tags with concurrent moves that nobody has resolved, and deletes that tags have overruled",
+    summary: "Tags with concurrent moves that nobody has resolved, and deletes that tags or pushes have overruled",
     isScan: true,
     handle: async (call, deps) => await conflictsJson(call, deps),
   }),
@@ -27,14 +27,14 @@ async function conflictsJson(
   only?: RepositoryName,
 ): Promise<ConflictsJson> {
   const page = parsePage(target.query, PAGE_ENTRIES_DEFAULT);
-  // Deletes that a concurrent tag overrode are listed after the conflicts. Only their cursors contain an @.
+  // Deletes that a concurrent write overrode are listed after the conflicts. Only their cursors contain an @.
   const isPastConflicts = page.after?.includes("@") === true;
   const { entries, hasMore } = await operations.listConflicts.run(isPastConflicts ? { limit: 0 } : page, caller, only);
   const rest = isPastConflicts ? page : { limit: hasMore ? 0 : page.limit };
   const overridden = await operations.listConflicts.listOverridden(rest, caller, only);
-  const deletes = overridden.entries.map(({ repo, tag, tagged, deleted }) => ({
+  const deletes = overridden.entries.map(({ repo, reference, tagged, deleted }) => ({
     name: repo,
-    tag,
+    tag: reference,
     tagged: versionJson(tagged),
     deleted,
   }));

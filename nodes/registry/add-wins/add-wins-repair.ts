@@ -1,5 +1,5 @@
 /**
- * Background worker that restores a tag's image after a concurrent delete has removed the image or one of its parts.
+ * Background worker that restores what a concurrent delete has taken from a tag or a push: the tag's image, or a part.
  *
  * Each delete of a part is *pending* on every node until a run has closed it. A run repairs the conflicts that are
  * proven (`evaluate-delete.ts`), exchanges writes with all members, repairs the conflicts that it can then presume, and
@@ -34,7 +34,7 @@ import type { Ports } from "../../ports/ports.ts";
 import { describeIncomplete, findIncomplete } from "../../storage/gc/references.ts";
 import { UnneededDeletes } from "../../storage/gc/unneeded-deletes.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
-import { tagsNeeding } from "../../storage/images/tags-needing.ts";
+import { writesNeeding } from "../../storage/images/writes-needing.ts";
 import {
   addsPendingDelete,
   countMiss,
@@ -69,7 +69,7 @@ export type AddWinsRepairDeps = DeletedContentDeps &
     readonly freeze: Freeze;
   };
 
-/** `isDue`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrides the delete. */
+/** `isDue`: a repair is outstanding. `isNeeded`: some write needs the part, whether or not it overrides the delete. */
 type Evaluation = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
 
 /** Why a tag may still override a delete. With `isOnlyFrozen`, it can only be a tag of an absent member. */
@@ -287,7 +287,7 @@ export class AddWinsRepair {
       const unneeded = await unneededDeletes.among(page);
       const judged: Evaluation[] = Array.from(unneeded, (key) => ({ key, isDue: false, isNeeded: false }));
       for (const pending of page.filter(({ key }) => !unneeded.has(key))) {
-        const isNeeded = (await tagsNeeding(metadata.reader, pending.key).next()).done !== true;
+        const isNeeded = (await writesNeeding(metadata.reader, pending.key).next()).done !== true;
         const { kind } = await evaluateDelete(metadata.reader, pending, next);
         if (kind !== "repeat") judged.push({ key: pending.key, isDue: kind === "restore", isNeeded });
         if (kind === "restore" || kind === "repeat") isDone = false;

@@ -6,6 +6,9 @@
  *   2                                  points the tag v2 at A, which is still there
  *   3     receives the tag             receives the delete          v2 points at nothing, so A has to come back
  *
+ * The push of a manifest needs its parts in the same way, since clients deploy by digest too. Below, "tag" stands for both.
+ * It does not override a delete of that manifest itself: those are writes of one register, and the later one wins.
+ *
  * A tag and a manifest are separate registers, so no merge notices the conflict. The write with the earlier timestamp
  * cannot have seen the later one. Only the later write's node has recorded whether it had seen the earlier one
  * (`storage/registers/pending-deletes.ts`). If that node is unavailable, others use heuristics.
@@ -39,11 +42,12 @@ import {
   winnerOf,
 } from "../../../shared/crdt/register.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { isTag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { ANY_POLICY, POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
-import { type TagDependency, tagsNeeding } from "../../storage/images/tags-needing.ts";
+import { type Dependency, writesNeeding } from "../../storage/images/writes-needing.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import {
   isDelete,
@@ -56,7 +60,7 @@ import {
 import { deletesOverriddenBy, isRecorded } from "./overridden-deletes.ts";
 
 /** Limits the conflicts recorded per delete: one tag suffices to restore, and a base layer may have thousands. */
-const TAGS_RECORDED_MAX = 16;
+const WRITES_RECORDED_MAX = 16;
 
 /** The deciding node's view of the cluster, in addition to its stored metadata. */
 export type ClusterState = {
@@ -71,7 +75,7 @@ export type ClusterState = {
 export type Override = {
   readonly kind: "restore" | "record";
   readonly tombstone: Version;
-  readonly needs: readonly TagDependency[];
+  readonly needs: readonly Dependency[];
 };
 
 /**
@@ -107,7 +111,7 @@ export async function evaluateDelete(
   for (const tombstone of latestFirst(register).filter(isDelete)) {
     // A push that has won against a delete by retention is no conflict for an operator to look at.
     if (!isDeleted && isRetentionDelete(tombstone)) continue;
-    const needs = await findOverridingTags(facts, tombstone, isDeleted);
+    const needs = await findOverridingWrites(facts, tombstone, isDeleted);
     if (isDeleted && needs.length > 0) return { kind: "restore", tombstone, needs };
     for (const need of needs) {
       if (!(await isRecorded(reader, need, pending.key))) return { kind: "record", tombstone, needs };
@@ -116,27 +120,30 @@ export async function evaluateDelete(
   return { kind: isSettled && (await isWronglyUndone(facts)) ? "repeat" : "none" };
 }
 
-async function findOverridingTags(
+async function findOverridingWrites(
   facts: Facts,
   tombstone: Version,
   isDeleted: boolean,
-): Promise<readonly TagDependency[]> {
-  const needs = new Map<string, TagDependency>();
-  for await (const need of tagsNeeding(facts.reader, facts.key)) {
+): Promise<readonly Dependency[]> {
+  const [tags, pushes] = [new Map<string, Dependency>(), new Map<string, Dependency>()];
+  for await (const need of writesNeeding(facts.reader, facts.key)) {
+    const needs = isTag(need.reference) ? tags : pushes;
+    if (needs.size === WRITES_RECORDED_MAX) continue;
     // This node has deleted the part too, knowing the tag. A repair of the other delete would undo this node's.
-    if (facts.own !== undefined && facts.own.hlc !== tombstone.hlc && deleteSawTag(facts.own, need)) continue;
+    if (facts.own !== undefined && facts.own.hlc !== tombstone.hlc && deleteSaw(facts.own, need)) continue;
     const isProven =
       isProvenConcurrent(facts, tombstone, need) || (await isProvenByReadmission(facts, tombstone, need));
     const isOverriding = isProven
-      ? await isProtectedByTag(facts, need)
+      ? await isProtectedBy(facts, need)
       : isDeleted && facts.isSettled && (await isPresumedConcurrent(facts, tombstone, need));
-    if (isOverriding) needs.set(need.tag, need);
-    if (needs.size === TAGS_RECORDED_MAX) break;
+    if (isOverriding) needs.set(need.reference, need);
+    if (tags.size === WRITES_RECORDED_MAX) break;
   }
-  return [...needs.values()];
+  // A push by tag writes its manifest too, and is recorded only once.
+  return [...(tags.size > 0 ? tags : pushes).values()];
 }
 
-function isProvenConcurrent(facts: Facts, tombstone: Version, need: TagDependency): boolean {
+function isProvenConcurrent(facts: Facts, tombstone: Version, need: Dependency): boolean {
   const { self, register, own } = facts;
   const { dot, hlc } = need.version;
   // A push writes its manifests just before its tag, so a deleter that missed the manifest has missed the tag.
@@ -147,10 +154,10 @@ function isProvenConcurrent(facts: Facts, tombstone: Version, need: TagDependenc
   if (isTaggedAfter(need, tombstone)) {
     return dot.origin === self.origin && isBeforeArrival(facts, hlc) && !isRepeatedAfter(register, need);
   }
-  return own?.hlc === tombstone.hlc ? !deleteSawTag(own, need) : hasMissedPush;
+  return own?.hlc === tombstone.hlc ? !deleteSaw(own, need) : hasMissedPush;
 }
 
-function isTaggedAfter({ version: { dot, hlc } }: TagDependency, tombstone: Version): boolean {
+function isTaggedAfter({ version: { dot, hlc } }: Dependency, tombstone: Version): boolean {
   return dot.origin === tombstone.dot.origin ? tombstone.dot.seq < dot.seq : tombstone.hlc < hlc;
 }
 
@@ -163,7 +170,7 @@ function isBeforeArrival({ arrived, latest }: Facts, hlc: Hlc): boolean {
 async function isProvenByReadmission(
   { reader, self, arrived }: Facts,
   tombstone: Version,
-  { version: { author, dot, hlc } }: TagDependency,
+  { version: { author, dot, hlc } }: Dependency,
 ): Promise<boolean> {
   const hasMissedDelete = hlc < tombstone.hlc || (author.node === self.node && hlc <= arrived);
   if (!hasMissedDelete) return false;
@@ -174,19 +181,19 @@ async function isProvenByReadmission(
 }
 
 /** Whether the delete was repeated by a node that had seen a later write of the tag's origin, and so the tag. */
-function isRepeatedAfter({ versions, context }: Register, { version: { dot } }: TagDependency): boolean {
+function isRepeatedAfter({ versions, context }: Register, { version: { dot } }: Dependency): boolean {
   const isRepeated = versions.every((one) => isDelete(one) && one.author.actor === REPAIR_ACTOR);
   return isRepeated && (context.get(dot.origin) ?? 0) > dot.seq;
 }
 
-async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: TagDependency): Promise<boolean> {
+async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: Dependency): Promise<boolean> {
   const { reader, own, judging, self } = facts;
   if (await wouldHavePrevented(facts, tombstone, need)) return true;
   if (isTaggedAfter(need, tombstone)) {
     // Only the deleter knows that the delete is recent: a newly joined node receives old deletes late too.
     const { author, dot } = need.version;
     if (own?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
-    if (deleteSawTag(own, need)) return false;
+    if (deleteSaw(own, need)) return false;
     return need.role !== "attachment" || (await deletesOverriddenBy(reader, need)).length > 0;
   }
   if (own?.hlc === tombstone.hlc || judging.has(tombstone.dot.origin)) return false;
@@ -197,7 +204,7 @@ async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: TagD
 }
 
 /** Whether a deleter that saw the tag would have removed it too or, for an immutable tag, been refused. */
-async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, need: TagDependency): Promise<boolean> {
+async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, need: Dependency): Promise<boolean> {
   if (!need.isWinner || need.role === "attachment") return false;
   if (need.role === "root") return true;
   if (!isImmutable(facts, need)) return false;
@@ -205,18 +212,18 @@ async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, n
 }
 
 /** Whether the tag protects the part. Deleting a signature alone revokes it, which only an immutable tag forbids. */
-async function isProtectedByTag(facts: Facts, need: TagDependency): Promise<boolean> {
+async function isProtectedBy(facts: Facts, need: Dependency): Promise<boolean> {
   return (
     need.role !== "attachment" || isImmutable(facts, need) || (await deletesOverriddenBy(facts.reader, need)).length > 0
   );
 }
 
-function isImmutable({ policy }: Facts, { repo, tag }: TagDependency): boolean {
-  return firstMatch(policy.immutable, repo, tag) !== undefined;
+function isImmutable({ policy }: Facts, { repo, reference }: Dependency): boolean {
+  return isTag(reference) && firstMatch(policy.immutable, repo, reference) !== undefined;
 }
 
 /** Whether this node's delete saw the tag. If no served manifest referenced the part, ancestor tags are unseen. */
-function deleteSawTag({ seen, hadParent }: OwnDelete, { version, role }: TagDependency): boolean {
+function deleteSaw({ seen, hadParent }: OwnDelete, { version, role }: Dependency): boolean {
   return seen.includes(version.dot) && (hadParent || role !== "part");
 }
 
@@ -228,8 +235,8 @@ async function isWronglyUndone(facts: Facts): Promise<boolean> {
   const { reader, key, register, own } = facts;
   const hasTombstone = register.versions.some((one) => isDelete(one) && !isRetentionDelete(one));
   if ((own === undefined && !hasTombstone) || !(await isLinkedByRepairOnly(facts))) return false;
-  for await (const need of tagsNeeding(reader, key)) {
-    if (own === undefined || !deleteSawTag(own, need)) return false;
+  for await (const need of writesNeeding(reader, key)) {
+    if (own === undefined || !deleteSaw(own, need)) return false;
     if (need.isWinner && (need.role === "root" || (need.role === "part" && isImmutable(facts, need)))) return false;
   }
   return true;

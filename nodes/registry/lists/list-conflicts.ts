@@ -28,7 +28,7 @@ export class ListConflicts {
     return winner !== undefined && hasConflict(register) ? { repo, tag, winner, losers } : undefined;
   }
 
-  /** Lists the deletes that a concurrent tag write has overridden. */
+  /** Lists the deletes that a concurrent tag or push has overridden. */
   async listOverridden(page: Page, caller?: Caller, only?: RepositoryName): Promise<ListPage<OverriddenDelete>> {
     return await pageOf(page, async ({ after, limit }) => {
       const visible: OverriddenDelete[] = [];

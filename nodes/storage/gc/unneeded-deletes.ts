@@ -2,7 +2,7 @@
  * Finds in bulk the pending deletes that need no judging. A new node receives every delete that was ever made, and
  * add-wins (`registry/add-wins/`) takes several scans for each.
  *
- * A register that holds only deletes has no repair to undo, so it needs action only if `tagsNeeding` finds a tag. That
+ * A register that holds only deletes has no repair to undo, so it needs action only if `writesNeeding` finds a write. That
  * walk starts at the manifest's own tags, its parents, the subject in its bytes or, for an attachment's tag, a live
  * subject. Without any of these, the decision is "none". Such a delete still stays pending until its barrier, and every
  * pass checks it anew: so it is judged if its push, a tag or an index arrives after it.
@@ -32,7 +32,7 @@ export class UnneededDeletes {
     this.#store = store;
   }
 
-  /** Returns deletes of the page that no tag needs, but not always all of them. */
+  /** Returns deletes of the page that no tag or manifest needs, but not always all of them. */
   async among(page: readonly PendingDelete[]): Promise<ReadonlySet<PartKey>> {
     // A damaged row of an unrelated image must not keep these deletes from being judged.
     return (await unlessDamaged(this.#unneededAmong(page.map(({ key }) => key)))) ?? new Set();

@@ -42,7 +42,7 @@ async function remove(at: Repository, part: Content): Promise<void> {
 
 async function overruled({ member }: Repository): Promise<readonly string[]> {
   const { entries } = await member.run(async ({ listConflicts }) => await listConflicts.listOverridden({ limit: 100 }));
-  return entries.map(({ tag, deleted }) => `${tag} ${deleted.reference} ${deleted.node}`);
+  return entries.map(({ reference, deleted }) => `${reference} ${deleted.reference} ${deleted.node}`);
 }
 
 async function expectWhole(at: Repository, tag: string): Promise<void> {
@@ -73,6 +73,42 @@ test.for(CASES)("a tag overrules an unseen $when delete of its $name", async ({ 
   for (const at of [tagger, third, deleter]) await expectWhole(at, tag);
   expect(await overruled(third)).toEqual(expect.arrayContaining(parts.map(({ digest }) => `${tag} ${digest} ap-1`)));
   await third.push(root, tag);
+  expect(await overruled(third)).toEqual([]);
+});
+
+test.for(
+  (["child", "nested", "blob"] as const).flatMap((name) => ["earlier", "later"].map((when) => ({ name, when }))),
+)("an untagged index overrules an unseen $when delete of its $name", async ({ name, when }) => {
+  const { tagger, third, deleter, heal, pass } = await startCut();
+  const untagged = named("untagged", [child]);
+  if (when === "later") await tagger.push(untagged);
+  await pass(10);
+  await remove(deleter, PARTS[name]);
+  await pass(10);
+  if (when === "earlier") await tagger.push(untagged);
+  heal();
+  await pass();
+
+  for (const at of [tagger, third, deleter]) {
+    expect(await at.present({ untagged, child, nested })).toEqual(["untagged", "child", "nested"]);
+    await at.member.pull(repo, blob.bytes);
+  }
+  expect(await overruled(third)).toEqual([`${untagged.digest} ${PARTS[name].digest} ap-1`]);
+  await third.push(untagged);
+  expect(await overruled(third)).toEqual([]);
+});
+
+test("an untagged index brings back neither a child whose deleter saw it, nor a revoked referrer that it lists", async () => {
+  const { tagger, third, deleter, heal, pass } = await startCut();
+  await tagger.push(named("untagged", [child]));
+  await tagger.push(named("list of referrers", [referrer]));
+  await pass(500);
+  await remove(third, nested);
+  await remove(deleter, referrer);
+  heal();
+  await pass();
+
+  expect(await tagger.present(MANIFESTS)).toEqual(["child", "root", "signature"]);
   expect(await overruled(third)).toEqual([]);
 });
 

@@ -3,11 +3,20 @@ export const RELEASE_BUGS = [
   {
     name: "let a delete of a part win against a tag that it had not seen",
     breaks: "no release is lost",
-    file: "nodes/storage/images/tags-needing.ts",
-    correct: "for await (const parent of graph.parentsOf(digest)) manifests.add(parent);",
+    file: "nodes/storage/images/writes-needing.ts",
+    correct: "manifests.add(parent);",
     wrong: "",
     seed: 12,
     scenario: "promotions",
+  },
+  {
+    name: "let a delete of a part win against a push without a tag",
+    breaks: "a push keeps its parts",
+    file: "nodes/storage/images/writes-needing.ts",
+    correct: "if (!isRoot && !referrerLists.has(digest))",
+    wrong: "if (false)",
+    seed: 9,
+    scenario: "garbage",
   },
   {
     name: "leave the write concern of a signature to the tag that follows",

@@ -1,6 +1,6 @@
 import { type ConflictsJson, REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
-import { hasDeleteSide } from "../../../../shared/status/conflict-text.ts";
+import { hasDeleteSide, imageNameOf } from "../../../../shared/status/conflict-text.ts";
 import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { readAllPages } from "../../remote/management-client.ts";
@@ -16,7 +16,7 @@ const COLUMNS = ["IMAGE", "OUTCOME", "DIGEST", "REGION", "BY", "WHEN"];
 
 export function define(program: CliCommand, session: Session): void {
   serverCommand(program, "conflicts [repository]")
-    .description("List the tags that were moved concurrently, and the deletes that lost against a tag.")
+    .description("List the tags that were moved concurrently, and the deletes that lost against a tag or a push.")
     .examples([
       ["meridian conflicts", "after a partition has healed"],
       ["meridian rollback shop/api:v1 --to sha256:5cc7c8a97e51", "resolves one, in favour of this digest"],
@@ -50,7 +50,7 @@ export function define(program: CliCommand, session: Session): void {
         note(
           session,
           options.quiet,
-          "to clear an overruled delete, push its tag again, or delete the tag or its image",
+          "to clear an overruled delete, push the tag or image that it names again, or delete that",
         );
       }
     });
@@ -68,5 +68,5 @@ function rowsOf({ name, tag, winner, losers }: Conflict): readonly (readonly str
 }
 
 function rowOfDelete({ name, tag, deleted: { reference, region, actor, at } }: OverriddenDelete): readonly string[] {
-  return [`${name}:${tag}`, "delete-overruled", reference.slice(0, DIGEST_LENGTH), region, actor, at];
+  return [imageNameOf({ name, tag }), "delete-overruled", reference.slice(0, DIGEST_LENGTH), region, actor, at];
 }
