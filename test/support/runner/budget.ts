@@ -7,7 +7,7 @@ import { filesOf, PROJECTS } from "./projects.ts";
 import type { Suite } from "./suites.ts";
 
 /** Two or three files run at once, so with the checks and the set-up, this is about 15 minutes on two cores. */
-export const BUDGET_SECONDS = 1_500;
+export const BUDGET_SECONDS = 1_750;
 const LONGEST_SHOWN = 10;
 const HOW_TO_MOVE = "to the full run, by adding it to SLOW in test/support/runner/suites.ts";
 

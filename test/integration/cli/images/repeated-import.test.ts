@@ -92,7 +92,7 @@ test("a rollback at the source is followed, and a client's rollback at the targe
     expect(await importOf("back")).toMatchObject({ exitCode: 0 });
     expect(await digestOf("new/back:live")).toBe(digests.at(-1));
   }
-  await meridian(`rollback ${host}/new/back:live`);
+  await meridian(`rollback ${host}/new/back:live --to ${digests[1]}`);
 
   expect(await importOf("back")).toMatchObject({ exitCode: 6 });
   expect(await digestOf("new/back:live")).toBe(digests[1]);
