@@ -181,6 +181,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     correct: "await this.#deps.kv.commit(batch.checksummedWrites());",
     wrong: [
       "const early = originsWrittenIn(batch).rows;",
+      "for (const { origin, chain } of early) this.#chains.set(origin, chain);",
       "this.#vector.merge(VersionVector.from(early));",
       "this.stored.early = batch;",
       "this.#listeners.notify(VersionVector.from(early));",
