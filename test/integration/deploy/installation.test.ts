@@ -289,6 +289,24 @@ test("on a Node that is too old, the launcher says what to install, and download
   expect(await readdir(root)).not.toContain("refusing");
 });
 
+test("the launcher says why a Node does not start, and advises make only where npm can bring a Node", async () => {
+  const { folder, launcher } = await unpack("broken node");
+  const programs = join(root, "broken node/bin");
+  await mkdir(programs);
+  await writeFile(join(folder, "Makefile"), "");
+  const user = userWith("broken", { PATH: programs });
+  await expect(user(launcher, "version")).rejects.toMatchObject({
+    stderr: expect.stringContaining("found none on PATH\ntry: install it from https://nodejs.org"),
+  });
+
+  await writeFile(join(programs, "node"), "#!/bin/sh\necho 'no libatomic.so.1' >&2; exit 127\n", { mode: 0o755 });
+
+  await expect(user(launcher, "version")).rejects.toMatchObject({
+    code: 1,
+    stderr: `meridian: ${programs}/node does not start: no libatomic.so.1\n`,
+  });
+});
+
 if (IS_SOAK) {
   test.for([
     { name: "the packed file", source: packed, buildsConsole: false },
