@@ -18,7 +18,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 const PAGE_SIZE = 1_000;
 const CONCURRENCY = 32;
 const SAMPLE_TAGS_MAX = 200;
-/** Limits "did you mean" suggestions, each of which tries several globs on all repository names. */
+/** Limits "did you mean" suggestions, each of which validates several globs, and tries them on all names. */
 const SUGGESTIONS_MAX = 20;
 
 type Deps = Pick<Ports, "clock" | "timers"> & { readonly metadata: Pick<Metadata, "lists"> };
@@ -62,7 +62,8 @@ export async function countRuleCoverage(
     const maySuggest = warnings.length < SUGGESTIONS_MAX && names.length > 0;
     if (maySuggest) await deps.timers.sleep(0, signal);
     const { section, rule } = tally;
-    const message = `${section} ${formatRule(ruleJson(rule))} ${whyEmpty(tally, maySuggest ? names : [])}`;
+    const likely = maySuggest ? suggestionFor(tally, names) : undefined;
+    const message = `${section} ${formatRule(ruleJson(rule))} ${whyEmpty(tally, likely)}`;
     warnings.push({ section, message });
   }
   return { coverage: tallies.map(coverageJson), warnings };
@@ -158,14 +159,18 @@ function isEmptyProtection({ section, ignoresOrder, repositories }: Tally): bool
   return (ignoresOrder || section === "security") && repositories === 0;
 }
 
-function whyEmpty({ rule, matched, isPartial, sample }: Tally, names: readonly RepositoryName[]): string {
-  const hint = (likely: string | undefined) => (likely === undefined ? undefined : `; did you mean "${likely}"?`);
-  if (matched === 0) return `covers no repository${hint(suggestRepositoryGlob(rule.match.pattern, names)) ?? " yet"}`;
+function suggestionFor({ rule, matched, sample }: Tally, names: readonly RepositoryName[]): string | undefined {
+  if (matched === 0) return suggestRepositoryGlob(rule.match.pattern, names);
+  return rule.tags && suggestTagGlob(rule.tags.pattern, sample);
+}
+
+function whyEmpty({ rule, matched, isPartial, sample }: Tally, likely: string | undefined): string {
+  const hint = likely === undefined ? undefined : `; did you mean "${likely}"?`;
+  if (matched === 0) return `covers no repository${hint ?? " yet"}`;
   if (rule.tags === undefined) return "covers no repository: those that it matches meet an earlier rule first";
   if (isPartial) return "covers none of the tags that were read; meridian policy plan reads them all";
   const example = sample[0] === undefined ? "" : `, whose tags are like ${sample[0]}`;
-  const likely = hint(suggestTagGlob(rule.tags.pattern, sample)) ?? "";
-  return `covers no tag in ${pluralize(matched, "repository")}${example}${likely}`;
+  return `covers no tag in ${pluralize(matched, "repository")}${example}${hint ?? ""}`;
 }
 
 function coverageJson({ section, rule, repositories, tags, isPartial }: Tally): RuleCoverageJson {

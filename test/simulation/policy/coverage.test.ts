@@ -79,6 +79,15 @@ test.each([
   ]);
 });
 
+test("only the first twenty warnings get a suggestion, because each takes much work", async () => {
+  const rules = Array.from({ length: 30 }, (_, at) => ({ match: `{team-a/web,other${at}}`, tags: "v1.4.0" }));
+
+  const { warnings } = await coverageOf({ immutable: rules });
+
+  expect(warnings).toHaveLength(30);
+  expect(warnings.filter((message) => message.includes("did you mean"))).toHaveLength(20);
+});
+
 test("a security rule whose repositories all meet an earlier rule is named", async () => {
   expect((await coverageOf({ security: [{ match: "*/payments/*" }, { match: "prod/**" }] })).warnings).toEqual([
     "security rule 2 (prod/**) covers no repository: those that it matches meet an earlier rule first",
