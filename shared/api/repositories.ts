@@ -105,6 +105,7 @@ export const HistorySchema = Type.Object({
       to: optionalText("What it pointed to afterwards; absent when it was deleted."),
       outcome: oneOf(MOVE_OUTCOMES, "conflict-lost: it lost against a concurrent move."),
       followsGap: Type.Optional(flag("Moves just before this one may be missing, so `from` may be wrong.")),
+      isRollback: Type.Optional(flag("A rollback made the move.")),
     }),
     "Newest first.",
   ),

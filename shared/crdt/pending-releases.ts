@@ -6,6 +6,7 @@
 import { withoutExpiryMark } from "./expired-tags.ts";
 import { withoutImportMark } from "./imports.ts";
 import type { Author } from "./register.ts";
+import { ROLLBACK_MARK } from "./rollbacks.ts";
 
 export const PENDING_RELEASE_MARK = " (pending release)";
 
@@ -15,6 +16,7 @@ export function isPendingRelease({ actor }: Author): boolean {
 
 /** Returns the author as the API and events show it. */
 export function withoutMarks(author: Author): Author {
-  const actor = isPendingRelease(author) ? author.actor.slice(0, -PENDING_RELEASE_MARK.length) : author.actor;
+  const mark = [PENDING_RELEASE_MARK, ROLLBACK_MARK].find((one) => author.actor.endsWith(one));
+  const actor = mark === undefined ? author.actor : author.actor.slice(0, -mark.length);
   return withoutImportMark({ ...author, actor: withoutExpiryMark(actor) });
 }

@@ -5,6 +5,7 @@ type Move<Target> = {
   readonly to?: Target | undefined;
   readonly outcome: "current" | "replaced" | "conflict-lost";
   readonly followsGap?: boolean;
+  readonly isRollback?: boolean;
 };
 
 /** `conflict`: there is a previous manifest, but going there would undo somebody's rollback. */
@@ -54,6 +55,7 @@ export function undoneMove<One extends Move<string>>(moves: readonly One[]): One
   const current = currentTarget(moves);
   const at = moves.findIndex(({ to, outcome }) => outcome !== "conflict-lost" && to !== current);
   if (current === undefined || at < 0) return undefined;
+  if (moves.slice(0, at).some(({ to, isRollback }) => isRollback === true && to === current)) return moves[at];
   // With a skewed clock, the current move can be listed after the one that it replaced.
   const earlier = moves.slice(at).filter(({ outcome }) => outcome !== "current");
   return earlier.some(({ from, to }) => from === current || to === current) ? moves[at] : undefined;

@@ -86,11 +86,12 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       if (!isTag(tag)) throw new RegistryError("MANIFEST_UNKNOWN", { tag: tag.slice(0, 160) });
       if (call.query.catchUp === "true") await operations.catchUpBriefly(call.signal);
       const history = await operations.listHistory(name, tag);
-      const moves = history.map(({ at, author, from, to, outcome, followsGap }) => ({
+      const moves = history.map(({ at, author, from, to, outcome, followsGap, isRollback }) => ({
         ...authorJson(at, author),
         ...defined({ from, to }),
         outcome,
         ...(followsGap ? { followsGap } : {}),
+        ...(isRollback ? { isRollback } : {}),
       }));
       return { name, tag, moves };
     },

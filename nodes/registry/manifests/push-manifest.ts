@@ -68,6 +68,7 @@ export type PushManifestRequest = {
   readonly beforeTag?: Tag | undefined;
   /** Lets an immutable tag move to a digest that lost its conflict. Only an administrator's rollback sets it. */
   readonly mayResolveConflict?: boolean | undefined;
+  readonly isRollback?: boolean;
   /** Adds writes that commit or fail together with the push. */
   readonly beforeWrite?: (transaction: Transaction) => Promise<void>;
 };

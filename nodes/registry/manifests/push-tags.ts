@@ -42,6 +42,7 @@ export type Push = Omit<TaggedManifest, "manifest"> & {
   readonly precondition: Precondition;
   readonly concern: ReleaseConcern | undefined;
   readonly mayResolveConflict?: boolean | undefined;
+  readonly isRollback?: boolean;
   readonly beforeWrite?: (transaction: Transaction) => Promise<void>;
 };
 

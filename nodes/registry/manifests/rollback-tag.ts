@@ -120,7 +120,8 @@ export async function rollbackTag(
     await expectPrecondition(transaction, { repo, reference: { kind: "tag", tag } }, precondition, target);
     await deps.auditLog.append(transaction, { action: "image.rollback", subject: name, detail });
   };
-  const push = { repo, contentType: manifest.mediaType, bytes: manifest.bytes, actor, beforeWrite, mayResolveConflict };
+  const { mediaType: contentType, bytes } = manifest;
+  const push = { repo, contentType, bytes, actor, beforeWrite, mayResolveConflict, isRollback: from !== target };
   // A push by tag uses sha256, so a manifest with another algorithm is pushed by digest.
   const request: PushManifestRequest =
     algorithmOf(target) === "sha256"

@@ -24,6 +24,7 @@ import {
   type Version,
   winnerOf,
 } from "../../../shared/crdt/register.ts";
+import { isRollback } from "../../../shared/crdt/rollbacks.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -52,7 +53,7 @@ export type Move = {
 };
 
 /** `followsGap`: moves just before this one may be missing, so `from` may be wrong. */
-export type CheckedMove = Move & { readonly followsGap: boolean };
+export type CheckedMove = Move & { readonly followsGap: boolean; readonly isRollback: boolean };
 
 /** Returns the tag's latest moves, newest first. */
 export async function readHistory(view: View, name: TagName, row: TagRow): Promise<readonly Move[]> {
@@ -79,6 +80,7 @@ export function checkMoves(stored: readonly MoveRow[], row: TagRow, coverage: Co
   // Moves are trimmed by timestamp, so one that is dated too late outlasts those that came after it.
   const followsTrimmed = (index: number): boolean => rows[index + 1] === unshown && index + 2 < rows.length;
   return movesIn(rows, winnerOf(row.register))
+    .map((move) => ({ ...move, isRollback: isRollback(move.author) }))
     .map((move, index) =>
       isPredecessorTrimmed(rows, index) || followsTrimmed(index)
         ? { ...move, from: undefined, followsGap: true }

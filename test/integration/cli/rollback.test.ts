@@ -20,10 +20,10 @@ await cluster.apply({
   ],
 });
 
-async function push(repo: string, name: string, node = eu): Promise<string> {
+async function push(repo: string, name: string, node = eu, tag = "live"): Promise<string> {
   const blobs = [config(`${repo} ${name}`), layer(`${repo} ${name}`, 200_000)] as const;
   const manifest = image({ config: blobs[0], layers: [blobs[1]] });
-  await node.client.pushManifest(repo, "live", manifest, blobs);
+  await node.client.pushManifest(repo, tag, manifest, blobs);
   if (name === "signed") {
     await node.client.pushManifest(repo, signatureTag(manifest.digest), ...signer.sign(manifest.digest));
   }
@@ -99,6 +99,24 @@ test.for(["rollback", "tag", "push"])(
     expect(await live(repo)).toBe(bad);
   },
 );
+
+test("so does one after a rollback to an image that the tag never had, but not to the one that it has", async () => {
+  const older = await push("jump", "older", eu, "v1");
+  const [good, bad] = [await push("jump", "good"), await push("jump", "bad")];
+  expect(await post("jump", bad)).toBe(200);
+  expect((await cluster.type("rollback jump:live")).exitCode).toBe(0);
+  expect(await live("jump")).toBe(good);
+  const worse = await push("jump", "worse");
+
+  expect((await cluster.type("rollback jump:live --to v1")).exitCode).toBe(0);
+  await push("jump", "older");
+
+  expect(await post("jump", undefined)).toBe(409);
+  expect(await cluster.type("rollback jump:live")).toMatchObject({
+    exitCode: 5,
+    err: expect.stringMatching(new RegExp(`anonymous +${worse.slice(0, 19)} +${older.slice(0, 19)}`)),
+  });
+});
 
 test("a rollback is refused while a layer is only on a node that is down, unless it is forced", async () => {
   const [far] = [await push("lazy", "far", us), await push("reachable", "far", us)];
