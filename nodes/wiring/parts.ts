@@ -301,7 +301,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
   const audit = await AntiEntropy.open({ ...runtime, metadata, floor, directory, periodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, floor, policy, config, isRescue, restored });
-  const watchClock = new WatchClock({ ...runtime, ...members, metadata });
+  const watchClock = new WatchClock({ ...runtime, ...members, metadata, ageClock: storage.ageClock });
   return {
     ...lower,
     ports,

@@ -13,6 +13,7 @@ import {
   type ClusterTime,
 } from "../../protocol/clock-watch.ts";
 import { TICK_MS } from "../../protocol/outcomes.ts";
+import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
@@ -24,6 +25,7 @@ import type { Workers } from "../runtime/worker.ts";
 
 export type WatchClockDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self" | "writeGate" | "lastHlc" | "stepBackHlc">;
+  readonly ageClock: Pick<AgeClock, "setBackMs">;
   readonly directory: Pick<PeerDirectory, "peers">;
   readonly membership: Pick<Membership, "driver" | "members">;
   readonly workers: Workers;
@@ -87,14 +89,18 @@ export class WatchClock {
     this.#stepBackIfAhead();
   }
 
-  /** A node alone cannot tell a clock that was corrected from one that was set back wrongly, so most members must agree. */
+  /**
+   * A clock that was set back wrongly would date pushes too early for retention, so most members must agree. A cluster's
+   * only node trusts a step that undoes a jump ahead, or a clock that has outlasted a restart.
+   */
   #stepBackIfAhead(): void {
-    const { clock, metadata, directory, membership, telemetry, workers } = this.#deps;
+    const { clock, ageClock, metadata, directory, membership, telemetry, workers } = this.#deps;
     const aheadMs = wallMsOf(metadata.lastHlc) - clock.wallMs();
     if (aheadMs <= HLC_AHEAD_MS_MAX || this.#isSteppingBack || metadata.writeGate.reason("clock") !== undefined) return;
     const { wallMs, clocks } = this.clusterTime();
-    const isMajority = 2 * clocks > otherMembers(directory, membership).length + 1;
-    if (!isMajority || Math.abs(clock.wallMs() - wallMs) > CLOCK_OFFSET_REFUSED_MS) return;
+    const others = otherMembers(directory, membership).length;
+    const isRight = others === 0 ? ageClock.setBackMs() <= HLC_AHEAD_MS_MAX : 2 * clocks > others + 1;
+    if (!isRight || Math.abs(clock.wallMs() - wallMs) > CLOCK_OFFSET_REFUSED_MS) return;
 
     this.#isSteppingBack = true;
     // Not awaited, because the health checks share the timer, and must go on while the disk hangs.

@@ -17,8 +17,8 @@ import type { PullRecorder } from "./pull-recorder.ts";
 const CALL_TIMEOUT_MS = 2_000;
 const DATE_MS_MAX = 8.64e15;
 
-/** A clock that is further behind this one shows that one of the two is wrong. */
-const FAR_BEHIND_MS = 60_000;
+/** A clock that differs from this one by more shows that one of the two is wrong. */
+const SKEW_MS_MAX = 60_000;
 
 export type LastPullsDeps = AskMembersDeps & Pick<Ports, "clock"> & { readonly pulls: Pick<PullRecorder, "lastPulls"> };
 
@@ -30,10 +30,10 @@ export type LastPulls = PullFacts & {
   /** Members whose pulls are missing, because they did not answer. */
   readonly unanswered: readonly NodeId[];
   /**
-   * Members whose clocks are far behind this node's, if they are at least half of all. This node's clock may then be
-   * wrong, making their timestamps look old. A minority with wrong clocks blocks its own writes.
+   * Members whose clocks are far from this node's, if they are at least half of all. Nobody can then tell which dates are
+   * right, and the latest push may look the oldest. A minority with wrong clocks blocks its own writes.
    */
-  readonly aheadOf: readonly NodeId[];
+  readonly skewedFrom: readonly NodeId[];
 };
 
 export async function askLastPulls(
@@ -46,8 +46,8 @@ export async function askLastPulls(
   const names = [...new Set(wanted)];
   const merged = new MergedPulls<Tag | Digest>();
   let isLosing = false;
-  const ask = async (node: Pick<PeerCalls, "lastPulls">): Promise<{ readonly behindMs: number }> => {
-    let behindMs = 0;
+  const ask = async (node: Pick<PeerCalls, "lastPulls">): Promise<{ readonly skewMs: number }> => {
+    let skewMs = 0;
     for (let offset = 0; offset < names.length; offset += DIGESTS_PER_CALL_MAX) {
       const page = names.slice(offset, offset + DIGESTS_PER_CALL_MAX);
       const requestedAtMs = clock.wallMs();
@@ -65,15 +65,16 @@ export async function askLastPulls(
         withNames(answer.waitedMs),
       ];
       isLosing ||= answer.isLosing === true;
-      behindMs = merged.add(requestedAtMs, { ...answer, pulledMs, servedMs, pushedMs, waitedMs });
+      const behindMs = merged.add(requestedAtMs, { ...answer, pulledMs, servedMs, pushedMs, waitedMs });
+      skewMs = Math.max(behindMs, answer.wallMs - clock.wallMs());
     }
-    return { behindMs };
+    return { skewMs };
   };
 
   const { answers, unanswered } = await askMembers(deps, { signal }, ask);
   await ask(pulls);
-  const behind = [...answers].flatMap(([node, { behindMs }]) => (behindMs > FAR_BEHIND_MS ? node : []));
-  const aheadOf = 2 * behind.length >= answers.size + unanswered.size + 1 ? behind.toSorted() : [];
+  const skewed = [...answers].flatMap(([node, { skewMs }]) => (skewMs > SKEW_MS_MAX ? node : []));
+  const skewedFrom = 2 * skewed.length >= answers.size + unanswered.size + 1 ? skewed.toSorted() : [];
   const { pulledMs, servedMs, pushedMs, waitedMs, completeSinceMs, lostMs } = merged;
   return {
     pulledMs,
@@ -84,7 +85,7 @@ export async function askLastPulls(
     lostMs,
     unanswered: [...unanswered.keys()].toSorted(),
     isLosing,
-    aheadOf,
+    skewedFrom,
   };
 }
 
@@ -102,6 +103,6 @@ export async function askLastPushes(
   wanted: Iterable<Tag | Digest>,
   signal: AbortSignal,
 ): Promise<LastPulls> {
-  const { pushedMs, waitedMs, unanswered, aheadOf } = await askLastPulls(deps, repo, wanted, signal);
-  return { ...NO_PULLS, servedMs: NO_PULLS.pulledMs, lostMs: 0, pushedMs, waitedMs, unanswered, aheadOf };
+  const { pushedMs, waitedMs, unanswered, skewedFrom } = await askLastPulls(deps, repo, wanted, signal);
+  return { ...NO_PULLS, servedMs: NO_PULLS.pulledMs, lostMs: 0, pushedMs, waitedMs, unanswered, skewedFrom };
 }

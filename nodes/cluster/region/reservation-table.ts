@@ -40,7 +40,7 @@ import { tagChanges } from "./tag-changes.ts";
 export const LEASE_MS_MAX = 16_000;
 export const RESERVED_TAGS_MAX = 10_000;
 const MISSED_MAX = 1_000;
-/** How far a window may begin after the cluster's time. Two nodes cannot tell whose clock is wrong, so it is generous. */
+/** How far a window may begin after the cluster's time. It is generous, because a node may reach only one other. */
 export const WINDOW_AHEAD_MS_MAX = 10_000;
 /** The ceiling is raised this far beyond a window, so that a burst of releases shares one write to the disk. */
 export const CEILING_SLACK_MS = 1_000;
@@ -121,8 +121,12 @@ export class ReservationTable {
 
   /** @throws {RegistryError} `UNAVAILABLE` for the start of a window to which no node may agree. */
   expectNotAhead(fromMs: number): void {
-    const aheadMs = fromMs - this.#deps.watchClock.clusterTime().wallMs;
+    const { watchClock, directory, membership } = this.#deps;
+    const { wallMs, clocks } = watchClock.clusterTime();
+    const aheadMs = fromMs - wallMs;
     if (aheadMs <= WINDOW_AHEAD_MS_MAX) return;
+    // One or two members cannot tell whose clock is wrong. A tag's writer is in each of their quorums, and shows the tag.
+    if (clocks < 2 && otherMembers(directory, membership).length < 2) return;
     const cause = `the tag's timestamp would be ${formatDuration(aheadMs)} ahead of the other nodes' clocks`;
     throw retryableError(`${cause}; no tag was set; correct the clocks`, { tagMayExist: false });
   }
@@ -230,7 +234,7 @@ export class ReservationTable {
     return this.#ceilingMs;
   }
 
-  /** A quorum has a right clock, which has refused any window that ends later, so no tag was written in one. */
+  /** A quorum has a right clock, which has refused any window that ends later, or the writer of any tag in one. */
   #shortenFarWindows(): void {
     const { clock, watchClock, directory, membership } = this.#deps;
     const { wallMs, clocks } = watchClock.clusterTime();

@@ -357,5 +357,5 @@ export function pauseUntilReport(
 export function whyIncomplete(pulls: LastPulls | undefined): string | undefined {
   if (pulls === undefined) return undefined;
   if (pulls.unanswered.length > 0) return `the last pulls at ${pulls.unanswered.join(", ")} are unknown`;
-  return pulls.aheadOf.length > 0 ? `the clock is ahead of that of ${pulls.aheadOf.join(", ")}` : undefined;
+  return pulls.skewedFrom.length > 0 ? `the clock differs from that of ${pulls.skewedFrom.join(", ")}` : undefined;
 }

@@ -30,6 +30,7 @@ export class AgeClock {
   /** The reading against which the next jump is measured. */
   #last: ClockReading;
   #jumps: readonly Jump[] = [];
+  #setBackMs = 0;
 
   constructor(deps: AgeClockDeps) {
     this.#deps = deps;
@@ -82,6 +83,12 @@ export class AgeClock {
     return this.#observe().wallMs;
   }
 
+  /** Returns how far the wall clock has gone back since the reading that this process began with, beyond undoing jumps ahead. */
+  setBackMs(): number {
+    this.#observe();
+    return this.#setBackMs;
+  }
+
   saveRunningTime(transaction: Transaction): void {
     transaction.putLocal(keys.RUNNING_TIME, encodeNumber(this.runningMs()));
   }
@@ -104,6 +111,9 @@ export class AgeClock {
     const reading = this.#read();
     const driftMs = reading.wallMs - this.#last.wallMs - (reading.runningMs - this.#last.runningMs);
     if (Math.abs(driftMs) >= JUMP_MS_MIN) {
+      const gainedMs = this.#jumps.reduce((sum, { fromMs, byMs }) => (fromMs > 0 ? sum + byMs : sum), 0);
+      const lostMs = driftMs < 0 ? Math.max(0, -driftMs - gainedMs) : -driftMs;
+      this.#setBackMs = Math.max(0, this.#setBackMs + lostMs);
       this.#jumps = jumpsAfter(this.#jumps, driftMs, reading);
       this.#last = reading;
     }

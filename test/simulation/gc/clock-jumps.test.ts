@@ -176,7 +176,24 @@ test.for(TWO)("%s, whose clock is a year ahead of the only other node's, expires
   const plan = await ahead.run(
     async ({ retention, applyPolicy }) => await retention.plan(applyPolicy.current(), SIGNAL),
   );
-  expect(plan.waitingFor).toBe(`the clock is ahead of that of ${right.name}`);
+  expect(plan.waitingFor).toBe(`the clock differs from that of ${right.name}`);
+});
+
+test.for(TWO)("%s, whose clock is behind the only other node's, does not lose its latest push", async (name) => {
+  const cluster = await SimCluster.start(TWO);
+  await cluster.apply({ retention: [{ match, keepLast: 1 }] });
+  const [behind, right] = cluster.members.toSorted((one) => (one.name === name ? -1 : 1));
+  invariant(behind !== undefined && right !== undefined, "there are two nodes");
+  behind.clock.shift(-DAY_MS);
+  await cluster.world.runFor(10_000);
+  for (const tag of ["first", "second"]) await new Repository(right).push(named(tag), tag);
+  await cluster.world.runFor(1_000);
+  await new Repository(behind).push(named("latest"), "latest");
+  await cluster.world.runFor(1_000);
+
+  for (const member of cluster.members) await new Repository(member).runRetention();
+
+  expect(await new Repository(behind).tags()).toContain("latest");
 });
 
 test("a jump during the upgrade from a release that noted none deletes nothing", async () => {

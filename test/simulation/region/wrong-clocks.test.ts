@@ -34,8 +34,8 @@ async function msOfRelease(cluster: SimCluster, member: Member, image: string): 
 test.for([
   { names: THREE, noticedMs: 5_000, aheadMs: 2 * HOUR_MS },
   { names: THREE, noticedMs: 5_000, aheadMs: 5_000 },
-  { names: TWO, noticedMs: 5_000, aheadMs: 2 * HOUR_MS },
-  { names: ["eu-1", "eu-2"], noticedMs: 0, aheadMs: 2 * HOUR_MS },
+  { names: THREE, noticedMs: 0, aheadMs: 2 * HOUR_MS },
+  { names: ["eu-1", "eu-2", "eu-3"], noticedMs: 0, aheadMs: 2 * HOUR_MS },
 ])("in $names, a release that fails $noticedMs ms after a jump of $aheadMs ms reserves nothing", async (row) => {
   const { cluster, first, second } = await start(row.names);
   first.clock.shift(row.aheadMs);
@@ -46,8 +46,23 @@ test.for([
   expect(await msOfRelease(cluster, second, "app:v1")).toBeLessThan(1_000);
 });
 
-test("of two nodes whose clocks differ, the later one says so", async () => {
-  const { first } = await start(TWO);
+test.for([HOUR_MS, -HOUR_MS])("two nodes whose clocks differ by %d ms both release, each tag once", async (byMs) => {
+  const { cluster, first, second } = await start(TWO);
+  first.clock.shift(byMs);
+  await cluster.world.runFor(5_000);
+
+  await push(first, "app:v1", FIRST);
+  await push(second, "app:v2", FIRST);
+  first.clock.shift(-byMs);
+  await cluster.world.runFor(5_000);
+
+  await expect(push(second, "app:v1", SECOND)).rejects.toMatchObject({ status: 403 });
+  await expect(push(first, "app:v2", SECOND)).rejects.toMatchObject({ status: 403 });
+  for (const member of cluster.members) expect(await msOfRelease(cluster, member, "app:v3")).toBeLessThan(1_000);
+});
+
+test("of more nodes, one whose clock is ahead says so", async () => {
+  const { first } = await start(THREE);
   first.clock.shift(HOUR_MS);
 
   await expect(push(first, "app:v1", FIRST)).rejects.toMatchObject({

@@ -190,6 +190,20 @@ test("a release from when all clocks were ahead keeps its digest, and can be pus
   }
 });
 
+test.for([false, true])("a lone node whose clock is set back dates no push earlier; restarts: %s", async (restarts) => {
+  const { cluster, pass, eu } = await start(ONE);
+  await cluster.apply({ immutable: [{ match: "**", tags: "v*" }] });
+  const rightMs = eu.clock.wallMs();
+  if (restarts) await eu.stop();
+  eu.clock.shift(-10 * DAY_MS);
+  if (restarts) await eu.start();
+  await pass();
+
+  await push(eu, "v1");
+
+  expect(await stampOf(eu, "v1")).toBeCloseTo(rightMs, -3.5);
+});
+
 test("two nodes report that their clocks differ, until they agree again", async () => {
   const { pass, eu, last: us } = await start(TWO);
   const alerts = (): readonly string[] =>
