@@ -608,8 +608,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   },
   {
     name: "believe a row whose checksum differs",
-    // Another row's bytes rarely decode, so a request fails with an internal error before it can show a wrong value.
-    breaks: "no mistake of ours",
+    // In most seeds, another row's bytes go unused or do not decode.
+    breaks: "I12 blob integrity",
+    seed: 7,
     file: "nodes/storage/schema/envelope.ts",
     correct: "return sumIn(envelope) === checksum(key, value) ? undefined",
     wrong: "return envelope.length > 0 ? undefined",
