@@ -129,10 +129,10 @@ export function samplesOf(glob: string, word: string): readonly string[] {
 
 function noMatchFault(glob: string, alternatives: readonly string[], kind: GlobKind): GlobError | undefined {
   const isName = kind === "tag" ? isTag : isRepositoryName;
-  const samples = new Map(glob.match(CLASS)?.map((one) => [one, sampleOfClass(one, kind)]));
-  const unmatchable = alternatives.find(
-    (one) => !isName(one.replaceAll(/\[[^\]]*\]|[*%]+|\?/g, (wildcard) => samples.get(wildcard) ?? "0")),
-  );
+  // Replaced before the expansion, which would repeat each wildcard for every alternative.
+  const samples =
+    expandBraces(glob.replaceAll(/\[[^\]]*\]|\?/g, (wildcard) => sampleOfClass(wildcard, kind) ?? "0")) ?? [];
+  const unmatchable = alternatives[samples.findIndex((one) => !isName(one.replaceAll(/\*+/g, "0")))];
   if (unmatchable === undefined) return undefined;
   if (/(?:^|[/_-])\.\*/.test(unmatchable)) return regexFault(glob);
   return {

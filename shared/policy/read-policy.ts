@@ -49,21 +49,28 @@ export function* readPolicyInSteps(
   const policy = parsePolicy(document.value);
   yield;
   const problems = [
-    ...(isStored ? [] : refusedGlobs(document.value).take(PROBLEMS_MAX)),
+    ...(isStored ? [] : yield* problemsOf(refusedGlobs(document.value))),
     ...policy.replication.flatMap(replicationProblems),
     ...policy.bandwidth.flatMap(bandwidthProblems),
     ...policy.security.flat().flatMap(securityProblems),
     ...regionProblems(policy, regions, ctx).take(PROBLEMS_MAX),
     ...networkProblems(policy).take(PROBLEMS_MAX),
     ...upstreamProblems(policy).take(PROBLEMS_MAX),
+    ...(yield* problemsOf(exportProblems(policy))),
   ];
-  for (const problem of exportProblems(policy)) {
-    if (problem === undefined) yield;
-    else if (problems.push(problem) >= PROBLEMS_MAX) break;
-  }
   return problems.length > 0
     ? invalid(problems.slice(0, PROBLEMS_MAX).map(document.locate))
     : { ...document, value: policy };
+}
+
+/** Collects the problems of a check that yields `undefined` between its steps. */
+function* problemsOf(check: Iterable<Problem | undefined>): Generator<void, readonly Problem[]> {
+  const problems: Problem[] = [];
+  for (const problem of check) {
+    if (problem === undefined) yield;
+    else if (problems.push(problem) >= PROBLEMS_MAX) break;
+  }
+  return problems;
 }
 
 function invalid(mistakes: readonly Diagnostic[]): YamlResult<never> {

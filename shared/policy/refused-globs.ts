@@ -10,16 +10,21 @@ const GLOB_KEYS: ReadonlyMap<string | number | undefined, GlobKind> = new Map([
   ["keepTags", "tag"],
 ]);
 
-/** Finds globs that are invalid in a new policy, but tolerated in a stored one. */
-export function* refusedGlobs(document: PolicyDocument): Generator<Problem> {
+/**
+ * Finds globs that are invalid in a new policy, but tolerated in a stored one. Yields `undefined` after each valid one
+ * that it has checked, where a node may serve other requests.
+ */
+export function* refusedGlobs(document: PolicyDocument): Generator<Problem | undefined> {
   // Results are cached, because YAML aliases can repeat a glob many times.
   const problemCache = new Map<string, string | undefined>();
   for (const [path, pattern] of stringsIn(document, [])) {
     const key = path.findLast((step) => typeof step === "string");
     const kind = GLOB_KEYS.get(key);
     if (kind === undefined) continue;
+    const isNew = !problemCache.has(`${kind} ${pattern}`);
     const message = problemCache.getOrInsertComputed(`${kind} ${pattern}`, () => globProblem(pattern, kind));
     if (message !== undefined) yield { path, message };
+    else if (isNew) yield;
   }
 }
 

@@ -21,6 +21,7 @@ const OVERLAPPING: Recipe = { ...PLAIN, sections: ["immutable", "never"] };
 const WORST: readonly Recipe[] = [
   { ...PLAIN, sections: ["concerns", "never", "immutable"], globs: ["negation", "name"], hasTags: true },
   { ...REPEATED, sections: ["immutable", "concerns"], globs: ["classes"], hasTags: true },
+  { ...PLAIN, sections: ["immutable"], globs: ["wildProduct"] },
   { ...PLAIN, sections: ["quotas"], globs: ["stars", "longName"] },
   { ...PLAIN, sections: ["exports"], globs: ["stars", "longName"], hasTags: true },
   { ...PLAIN, sections: ["exports"], globs: ["words"], hasTags: true },

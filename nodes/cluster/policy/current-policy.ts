@@ -97,6 +97,7 @@ function snapshotOf(document: Snapshot["document"], lastReadable: readonly strin
       problem === undefined ? undefined : { problem, fallback: winner === undefined ? "none" : "last-readable" },
     refusedGlobs: policies.flatMap((one) =>
       refusedGlobs(one.document)
+        .filter((glob) => glob !== undefined)
         .take(PROBLEMS_MAX)
         .map((glob) => describeProblem(glob, policyKeyName))
         .toArray(),

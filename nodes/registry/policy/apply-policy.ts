@@ -1,5 +1,6 @@
 import type { PolicyWarningJson, RemovedProtectionJson } from "../../../shared/api/policies.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { decodeText } from "../../../shared/encoding/text.ts";
@@ -66,6 +67,7 @@ const CONFIRM_TIMEOUT_MS = 3_000;
 
 export class ApplyPolicy {
   readonly #deps: ApplyPolicyDeps;
+  readonly #stepMutex = new Mutex();
 
   constructor(deps: ApplyPolicyDeps) {
     this.#deps = deps;
@@ -204,7 +206,7 @@ export class ApplyPolicy {
   async #expectNotEmptied(text: string): Promise<void> {
     const versions = policyVersionsOf(await this.#deps.metadata.reader.document(POLICY, POLICY_NAME));
     const inForce = versions.map((version) => version.text);
-    if (!isEmptyInPlaceOfRules(text, inForce)) return;
+    if (!(await this.#step(() => isEmptyInPlaceOfRules(text, inForce)))) return;
     const message = "the policy is empty, and the one in force has rules";
     const mistakes = [{ line: undefined, message: `${message}; ${HOW_TO_REMOVE_ALL}` }];
     throw new RegistryError("UNSUPPORTED", { mistakes, hint: HOW_TO_REMOVE_ALL }, { status: 400, message });
@@ -225,10 +227,17 @@ export class ApplyPolicy {
   async #read(text: string, context: PolicyContext): Promise<YamlResult<Policy>> {
     const steps = readPolicyInSteps(text, this.regions(), context);
     for (;;) {
-      await this.#deps.timers.yieldIfDue();
-      const step = steps.next();
+      const step = await this.#step(() => steps.next());
       if (step.done === true) return step.value;
     }
+  }
+
+  /** Keeps the long steps of concurrent plans from running in one turn of the event loop. */
+  async #step<Result>(work: () => Result): Promise<Result> {
+    return await this.#stepMutex.run(async () => {
+      await this.#deps.timers.yieldIfDue();
+      return work();
+    });
   }
 
   async #isInHistory(text: string): Promise<boolean> {

@@ -20,6 +20,7 @@ export const GLOBS = {
   classes: (id) => `*${Array.from("bcdefghijklmnopqrstuvwxyz0123456789", (one) => `[a${one}]*`).join("")}${id}`,
   optional: (id) => `${"{a,*b}".repeat(4)}${"a*".repeat(55)}${id}`,
   words: (id) => `{${Array.from({ length: 36 }, (_, at) => `${at.toString(36)}${id}`).join()}}*`,
+  wildProduct: (id) => `${"*{a,b}".repeat(8)}${"?".repeat(100)}${id}`,
   product: (id) => `${"{a,b}".repeat(8)}${id}`,
 } satisfies Record<string, (id: string) => string>;
 
