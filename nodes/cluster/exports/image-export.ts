@@ -340,7 +340,7 @@ export class ImageExport {
   async #mayMoveWithout(members: readonly NodeId[], tag: Tag, replaced: AtTarget): Promise<boolean> {
     const { metadata, unreachable, clock } = this.#deps;
     const { repo } = this.#image;
-    const missed = (await metadata.reader.history(repo, tag)).filter(({ at }) => unreachable.haveMissed(members, at));
+    const missed = (await metadata.reader.history(repo, tag)).filter((move) => unreachable.haveMissed(members, move));
     const current = missed.find(({ outcome }) => outcome === "current");
     if (current === undefined || replaced === "withheld") return false;
     if (missed.some(({ from }) => from === replaced)) return true;

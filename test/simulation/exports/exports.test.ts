@@ -1,12 +1,13 @@
 import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { invariant } from "../../../shared/invariant.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { artifact, EMPTY, index } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { built, push, statusAt, TO, tagsAt, writerAndOther } from "../../support/simulated/exporting.ts";
-import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { addScanner } from "../security/scanning-cluster.ts";
 import { Following, policyOf } from "../upstreams/following.ts";
 
@@ -157,7 +158,7 @@ test("both sides of a cut export their pushes, and the side that is behind sets 
   await world.runFor(3_000);
   const [writer, other] = writerAndOther(cluster);
   const heal = cluster.isolate(other);
-  await world.runFor(10_000);
+  await world.runFor(1_000);
   await push(writer, "prod/app:latest", TWO);
   await push(other, "prod/app:v3", THREE);
   await world.runFor(60_000);
@@ -192,8 +193,8 @@ test("a node that has missed a rollback does not undo it at the target", async (
 });
 
 /** Exports ONE and TWO as `live`. The target then fails for one node, whose next export stays queued. */
-async function startWithQueue() {
-  const started = await exporting(["eu-1", "us-1"]);
+async function startWithQueue(names = ["eu-1", "us-1"]) {
+  const started = await exporting(names);
   const { cluster, world, target, eu } = started;
   for (const image of [ONE, TWO]) {
     await push(eu, "prod/app:live", image);
@@ -210,18 +211,27 @@ async function startWithQueue() {
   return { ...started, queuing, other, resume };
 }
 
-test("a queued export does not undo a rollback on the other side of a cut", async () => {
-  const { cluster, world, queuing, other, resume } = await startWithQueue();
-  await push(queuing, "prod/app:live", THREE);
-  await world.runFor(1_000);
-  const heal = cluster.isolate(queuing);
-  await push(other, "prod/app:live", TWO);
+test.for([
+  ["a second", 1_000, 0],
+  ["a moment", 200, 0],
+  ["a moment, by a clock that is ahead,", 200, 3_000],
+] as const)(
+  "the queued export of a move %s before a cut does not undo a rollback beyond it",
+  async ([, ms, aheadMs]) => {
+    const { cluster, world, queuing, other, resume } = await startWithQueue();
+    queuing.clock.shift(aheadMs);
+    await push(queuing, "prod/app:live", THREE);
+    queuing.clock.shift(-aheadMs);
+    await world.runFor(ms);
+    const heal = cluster.isolate(queuing);
+    await push(other, "prod/app:live", TWO);
 
-  expect(await resume()).toBe(TWO[0].digest);
-  heal();
-  expect(await resume()).toBe(TWO[0].digest);
-  expect(await statusAt(queuing)).toMatchObject({ state: "current", problems: [] });
-});
+    expect(await resume()).toBe(TWO[0].digest);
+    heal();
+    expect(await resume()).toBe(TWO[0].digest);
+    expect(await statusAt(queuing)).toMatchObject({ state: "current", problems: [] });
+  },
+);
 
 test.for([
   ["a new image", THREE],
@@ -229,7 +239,7 @@ test.for([
 ] as const)("nor does the queued export of %s that was pushed during the cut", async ([, image]) => {
   const { cluster, world, queuing, other, resume } = await startWithQueue();
   cluster.isolate(queuing);
-  await world.runFor(10_000);
+  await world.runFor(1_000);
   await push(queuing, "prod/app:live", image);
   await world.runFor(1_000);
   await push(other, "prod/app:live", ONE);
@@ -240,13 +250,66 @@ test.for([
 test("while a member is down, new moves and rollbacks are exported", async () => {
   const { world, queuing, other, resume } = await startWithQueue();
   await other.crash();
-  await world.runFor(10_000);
+  await world.runFor(1_000);
 
   for (const images of [[THREE], [TWO, ONE]]) {
     for (const image of images) await push(queuing, "prod/app:live", image);
     expect(await resume()).toBe(images.at(-1)?.[0].digest);
   }
 });
+
+test("a move that is made a second after a member has fallen silent is exported", async () => {
+  const { cluster, world, queuing, other, resume } = await startWithQueue();
+  cluster.isolate(other);
+  await world.runFor(1_000);
+  await push(queuing, "prod/app:live", THREE);
+
+  expect(await resume()).toBe(THREE[0].digest);
+});
+
+/** Cuts `other` off from a queuing node and a third one. */
+async function startWithOutage() {
+  const started = await startWithQueue(["eu-1", "us-1", "ap-1"]);
+  const { cluster, world, queuing, other } = started;
+  const third = cluster.members.find((one) => one !== queuing && one !== other);
+  invariant(third !== undefined, "the cluster has three members");
+  cluster.isolate(other);
+  await world.runFor(10_000);
+  const link = async (change: "cut" | "heal", peer: Member): Promise<void> => {
+    cluster.network[change](third.name, peer.name);
+    await world.runFor(10_000);
+  };
+  return { ...started, third, link };
+}
+
+test("the restart of a third member does not hold up a queued move of the outage", async () => {
+  const { world, target, queuing, third, resume } = await startWithOutage();
+  target.fault = () => new UpstreamError("unreachable", "down");
+  await push(queuing, "prod/app:live", THREE);
+  await world.runFor(2_000);
+  await third.stop();
+  await third.start();
+
+  expect(await resume()).toBe(THREE[0].digest);
+});
+
+test.for(["carried", "made"] as const)(
+  "a move that a third member has %s beyond the cut does not undo a rollback there",
+  async (how) => {
+    const { world, target, queuing, other, third, link, resume } = await startWithOutage();
+    target.fault = () => new UpstreamError("unreachable", "down");
+    if (how === "carried") await push(queuing, "prod/app:live", THREE);
+    await world.runFor(2_000);
+    await link("cut", queuing);
+    if (how === "made") await push(third, "prod/app:live", THREE);
+    await link("heal", other);
+    await link("cut", other);
+    await push(other, "prod/app:live", TWO);
+    await link("heal", queuing);
+
+    expect(await resume()).toBe(TWO[0].digest);
+  },
+);
 
 test("a refused repository or tag holds up no other, and `sync run` tries it at once", async () => {
   const { cluster, world, target, eu } = await exporting(["eu-1"], {});

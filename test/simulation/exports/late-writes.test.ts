@@ -5,8 +5,8 @@ import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-clu
 
 const [ONE, TWO, THREE] = [built("1"), built("2"), built("3")];
 const LATE_MS = 20_000;
-/** A move that is made before a node has noticed a partition is not exported during it. */
-const NOTICED_MS = 8_000;
+/** The other side may have seen a move from the first second of a partition, so its export would wait. */
+const FIRST_SECOND_MS = 1_000;
 
 async function start() {
   const cluster = await SimCluster.start(["eu-1", "us-1"]);
@@ -28,7 +28,7 @@ async function start() {
 }
 
 test.for([
-  ["moves", "latest", NOTICED_MS],
+  ["moves", "latest", FIRST_SECOND_MS],
   ["creates", "new", 0],
 ] as const)(
   "a late write that %s a tag does not undo that of the other side of a partition",
@@ -69,7 +69,7 @@ test("a write that is refused because an older one has arrived first is repeated
   await push(owner, "prod/app:latest", TWO);
   await world.runFor(2_000);
   cluster.isolate(owner);
-  await world.runFor(NOTICED_MS);
+  await world.runFor(FIRST_SECOND_MS);
   await push(other, "prod/app:latest", THREE);
   await world.runFor(60_000);
 
@@ -85,7 +85,7 @@ test("a target that ignores conditions gets the newer image again when the parti
   await push(owner, "prod/app:latest", TWO);
   await world.runFor(2_000);
   const heal = cluster.isolate(owner);
-  await world.runFor(NOTICED_MS);
+  await world.runFor(FIRST_SECOND_MS);
   await push(other, "prod/app:latest", THREE);
   await world.runFor(60_000);
   heal();

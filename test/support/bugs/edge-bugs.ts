@@ -71,7 +71,7 @@ export const EDGE_BUGS = [
   {
     name: "export a queued move without the members that may have rolled it back",
     file: `${EXPORTS}/unreachable-members.ts`,
-    correct: "written >= this.#since && written < now && !members.some((node) => this.#reached.has(node))",
+    correct: "at >= this.#floor && at < now && isFromThisSide && members.every(wasAway)",
     wrong: "true",
     breaks: "no export undoes a rollback",
     scenario,
