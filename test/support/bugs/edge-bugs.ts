@@ -64,9 +64,9 @@ export const EDGE_BUGS = [
     file: `${EXPORTS}/image-export.ts`,
     correct: "const unresponsive = await readBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#signal);",
     wrong: "const unresponsive = [];",
-    breaks: "no exported tag goes back",
+    breaks: "no export undoes a rollback",
     scenario,
-    seed: 4,
+    seed: 10,
   },
   {
     name: "export a queued move without the members that may have rolled it back",
