@@ -21,7 +21,11 @@ export const RACES_JUDGED = "races judged";
 
 const SETTLE_MS = 3_000;
 const IMAGES = 6;
-const POLICY = { immutable: [{ match: "race/**" }] };
+/** Every other race has no quorum, so that only the claim gives it one winner. */
+const POLICY = {
+  immutable: [{ match: "race/**" }],
+  replication: [{ match: "race/claimed-*", writeConcern: { regions: 1 } }],
+};
 const IMPOSSIBLE = { oneOf: "any", noneOf: "any" } as const;
 
 /** Compares a read with what the session's writes have left. */
@@ -97,7 +101,7 @@ export class RegionRun {
   async #race({ number, rivals }: Race): Promise<void> {
     const { findings, count } = this.#run;
     const sinceMs = this.#run.deps.world.nowMs;
-    const repo = parseRepositoryName(`race/app-${number}`);
+    const repo = parseRepositoryName(`race/${number % 2 === 0 ? "app" : "claimed"}-${number}`);
     const entrants = rivals.map((rival) => {
       const hosts = this.#hosts.filter(({ name }) => name === rival.node);
       return { ...rival, client: new BalancedClient(repo, hosts) };

@@ -24,6 +24,7 @@ export const REGION_BUGS = [
     file: `${REGION}/claim-table.ts`,
     correct: "(await absentTags(metadata, claim)).length === 0",
     wrong: "true",
+    seed: 4,
     ...TWO_WINNERS,
   },
   {
