@@ -78,9 +78,9 @@ export async function commitTags<Result>(
   copy: (timeoutMs: number) => Promise<TagWrite<Result>>,
   request: CommitRequest,
 ): Promise<CommittedTags<Result>> {
+  await lookUpRivals(deps, commit);
   const run = { ...commit, ...request, endMs: endOf(deps, commit, request) };
   try {
-    await lookUpRivals(deps, run);
     const write = await copy(Math.max(0, leftMs(deps, run) - LAST_STEPS_MS));
     const checkedWrite = async (transaction: Transaction): Promise<Result> => {
       await writableTags(deps, run, transaction);
@@ -112,7 +112,7 @@ export async function writableTags(
 }
 
 /** Another region may just have created an immutable tag. A quorum sends it by itself, but only after the copies. */
-async function lookUpRivals<Result>(deps: CommitTagsDeps, { repo, tags, concern }: Run<Result>): Promise<void> {
+async function lookUpRivals<Result>(deps: CommitTagsDeps, { repo, tags, concern }: TagCommit<Result>): Promise<void> {
   if (concern?.regions === 1) return;
   const { metadata, probeMiss } = deps;
   for (const { tag } of immutableOf(deps, repo, tags)) {

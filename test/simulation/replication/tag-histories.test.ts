@@ -262,8 +262,8 @@ describe("while histories are not copied, as in the data of 0.2.0", () => {
     await pass();
 
     expect(await us.rollBack(two)).toBe(two.digest);
-    // The gap hides that this was a move back.
-    await expect(us.rollBack()).rejects.toMatchObject(REFUSED);
+    // Despite the gap, its mark shows that this was a move back.
+    await expect(us.rollBack()).rejects.toMatchObject({ ...REFUSED, code: "DENIED", status: 409 });
     await us.release([four]);
     expect(await us.rollBack()).toBe(two.digest);
   });
