@@ -101,7 +101,8 @@ function runScope(input: Buffer): void {
 
 const SECRET = Buffer.alloc(32, 1);
 const CONTEXT = { keys: [{ id: "k", secret: SECRET.toString("base64url") }], cluster: "c", nowMs: 1_000_000 };
-const TOKEN_PARTS = '{"alg":"HS256","kid":"k"}\n{"iss":"meridian","aud":"c","sub":"ada","cred":"1","jti":"t","exp":2000}';
+const TOKEN_PARTS =
+  '{"alg":"HS256","kid":"k"}\n{"iss":"meridian","aud":"c","sub":"ada","cred":"1","jti":"t","exp":2000}';
 const TOKEN_WORDS = [".", "none", "RS256", '"crit":["b64"],"b64":false,', '"nbf":3000,', '"access":[{"actions":[]}],'];
 
 /** `parts` has the header on its first line, and the claims on the second. */
