@@ -3,13 +3,13 @@
  * signature or other attachment to the image that it describes. Only their tags and pushes can override the delete.
  */
 import { isPendingRelease } from "../../../shared/crdt/pending-releases.ts";
-import { isFromUpstream, targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import { isTag, type RepositoryName, type Tag, type TagName } from "../../../shared/oci/reference.ts";
-import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
-import { type PartKey, REPAIR_ACTOR } from "../registers/pending-deletes.ts";
+import type { PartKey } from "../registers/pending-deletes.ts";
+import { isPush } from "./cache-facts.ts";
 import { type ManifestName, RepositoryGraph, subjectOfTag } from "./repository-graph.ts";
 
 /**
@@ -66,13 +66,8 @@ async function pushesOf(
   role: Dependency["role"],
 ): Promise<readonly Dependency[]> {
   const register = await reader.register({ kind: "manifest", repo, digest });
-  const isPush = (version: Version): boolean =>
-    version.value.kind === "manifest" &&
-    ![REPAIR_ACTOR, SCANNER_ACTOR].includes(version.author.actor) &&
-    !isFromUpstream(version) &&
-    !isPendingRelease(version.author);
   return register.versions
-    .filter(isPush)
+    .filter((version) => version.value.kind === "manifest" && isPush(version) && !isPendingRelease(version.author))
     .map((version) => ({ repo, reference: digest, version, role, isWinner: version === winnerOf(register) }));
 }
 
