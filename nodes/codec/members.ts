@@ -97,8 +97,8 @@ function decodeNodeId(text: string): NodeId {
   throw new MalformedMessageError("a probe names no node");
 }
 
-export function departureFromMessage({ node, action }: DepartRequest__Output): DepartureRequest {
-  if (action === "leave" || action === "rejoin") return { node, action };
+export function departureFromMessage({ node, action, isForced }: DepartRequest__Output): DepartureRequest {
+  if (action === "leave" || action === "check-leave" || action === "rejoin") return { node, action, isForced };
   throw new MalformedMessageError("a request names no known action");
 }
 

@@ -649,7 +649,13 @@ export type Peers = {
 export type PeerService = (caller: NodeInfo) => PeerCalls;
 
 /** `node` is the callee: another node that answers at its address refuses. */
-export type DepartureRequest = { readonly node: string; readonly action: "leave" | "rejoin" };
+export type DepartureRequest = {
+  readonly node: string;
+  /** The dry run is an action, not a flag: a node that ignored the flag would leave. */
+  readonly action: "leave" | "check-leave" | "rejoin";
+  /** Accepts the loss of what only the callee provides. */
+  readonly isForced?: boolean;
+};
 
 /** The error for the operator. Unless it is a conflict, another try may succeed. */
 export type DepartureRefusal = { readonly isConflict: boolean; readonly message: string; readonly detail: unknown };

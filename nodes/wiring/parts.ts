@@ -105,6 +105,7 @@ import { AddWinsRepair } from "../registry/add-wins/add-wins-repair.ts";
 import { Backups } from "../registry/backup/backups.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { pushBlob } from "../registry/blobs/push-blob.ts";
+import { findLosses } from "../registry/cluster/find-losses.ts";
 import { Invitations } from "../registry/cluster/invitations.ts";
 import { AskPeers } from "../registry/consistency/ask-peers.ts";
 import { DeltaCache } from "../registry/deltas/delta-cache.ts";
@@ -346,7 +347,7 @@ async function openMembers(
 /** Builds accounts, blob transfers, placement and the other background work driven by replicated metadata. */
 async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const { config, isRescue, ports, runtime, core, ownInfo, access, region } = lower;
-  const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = lower;
+  const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, outcomes } = lower;
   const { peers, certificateProblem, peerCertificateProblem, sendWebhook, upstreams, httpFetch } = ports;
   await addExpiryWorkers({ ...core, config });
   const feed = await ImageFeed.open(core);
@@ -385,7 +386,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const healthSources = { watchDisk, watchOutcomes, replicate, startCatchUp, drain, certificateProblem };
   const dialability = new WatchDialability({ ...core, ownInfo });
   const peerHealth = { peerCertificateProblem, dialability };
-  return {
+  const parts = {
     ...lower,
     feed,
     accounts,
@@ -403,7 +404,6 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     watchOutcomes,
     dialability,
     impairments: new WatchImpairments({ ...core, ...healthSources, ...peerHealth, isReadOnly: config.readOnly }),
-    departures: new Departures({ ...core, config, drain, peers, ownInfo, pushes, regionChecks: region.regionChecks }),
     drillLeases: await DrillLeases.open({ ...core, drain, auditLog: accounts.auditLog }),
     edgeTable,
     retention: new Retention({ ...core, feed, pulls, edgeTable }),
@@ -411,6 +411,14 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     scrubBlobs: new ScrubBlobs({ ...core, ...config.storage }),
     events: await Events.open({ ...core, sendWebhook }, config.webhooks),
   };
+  return { ...parts, departures: createDepartures(lower, accounts, parts.events) };
+}
+
+function createDepartures(lower: Awaited<ReturnType<typeof openReplication>>, accounts: Accounts, events: Events) {
+  const { core, config, drain, ports, ownInfo, pushes, region } = lower;
+  const losses = { events, findLosses: bind(findLosses, { ...core, events, accountDirectory: accounts.directory }) };
+  const { regionChecks } = region;
+  return new Departures({ ...core, ...losses, config, drain, peers: ports.peers, ownInfo, pushes, regionChecks });
 }
 
 /** Builds the parts that issue, renew and revoke the members' certificates. */

@@ -193,6 +193,14 @@ export const MemberChangeSchema = Type.Object(
         "evict: remove it from the cluster; admit: readmit it after an eviction or a leave, or merge what it accepted before it joined; leave: it hands over the data that only it stores, and leaves; drain, undrain: make its /healthz/region and /healthz/serving fail, or pass again.",
     }),
     keepKey: Type.Optional(KEEP_KEY),
+    force: Type.Optional(
+      Type.Boolean({
+        description: "With leave: accepts the loss of what only this node provides, such as the CA's key.",
+      }),
+    ),
+    dryRun: Type.Optional(
+      Type.Boolean({ description: "With leave: changes nothing, and fails if it would be refused." }),
+    ),
   },
   NO_EXTRA_KEYS,
 );

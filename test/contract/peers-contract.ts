@@ -450,6 +450,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
 
       await pair.run(async () => {
         expect(await link.depart({ node: "eu-1", action: "rejoin" }, NEVER)).toBeUndefined();
+        expect(await link.depart({ node: "eu-1", action: "check-leave", isForced: true }, NEVER)).toBeUndefined();
         expect(await link.depart({ node: "eu-1", action: "leave" }, NEVER)).toEqual({
           isConflict: true,
           message: "it is needed",

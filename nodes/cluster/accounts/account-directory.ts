@@ -269,6 +269,16 @@ export class AccountDirectory {
     return [...new Set([...this.#hiddenLines(name), ...hashes.map((hash) => hashSecret(hash))])];
   }
 
+  /** Returns the names that can log in by the htpasswd files and OIDC rules of these members. */
+  namesProvidedBy(nodes: readonly string[]): ReadonlySet<string> {
+    const credentials = nodes
+      .flatMap((node) => this.#providersOf(node))
+      .flatMap((one) => this.#providerCredentials(one));
+    return new Set(
+      credentials.filter((one) => one.isJobsToken !== true && !this.#isHidden(one)).map(({ name }) => name),
+    );
+  }
+
   /** Returns the records by which administrators of this trust domain have admitted nodes of another. */
   admissions(): readonly Admitted[] {
     return this.#views.admissions
@@ -429,11 +439,13 @@ export class AccountDirectory {
         .map(({ node }) => node)
         .filter((node) => !departed.has(node)),
     ]);
-    return [...nodes]
-      .toSorted()
-      .flatMap((node) =>
-        node === metadata.self.node ? this.#ownProviders() : (this.#views.providers.get(node)?.value ?? []),
-      );
+    return [...nodes].toSorted().flatMap((node) => this.#providersOf(node));
+  }
+
+  #providersOf(node: string): Providers | readonly [] {
+    return node === this.#deps.metadata.self.node
+      ? this.#ownProviders()
+      : (this.#views.providers.get(node)?.value ?? []);
   }
 }
 

@@ -16,6 +16,7 @@ import { RegionWatch, type RegionWatchDeps } from "./region-watch.ts";
 import { STORE_RETRY_MS, WebhookDelivery } from "./webhook-delivery.ts";
 
 const EXPIRY_PERIOD_MS = 10 * 60_000;
+const DELIVERY_POLL_MS = 250;
 /** The first page is small: usually the oldest few events show that nothing has expired. */
 const FIRST_PAGE_EVENTS = 16;
 
@@ -65,6 +66,29 @@ export class Events {
 
   webhooks(): WebhookStatusJson[] {
     return this.#deliveries.map(({ status }) => status);
+  }
+
+  /**
+   * Waits until the webhooks have taken the events recorded so far, or none has taken one for `timeoutMs`. Returns the
+   * endpoints that still lack some.
+   */
+  async awaitDeliveries(
+    { timeoutMs, skipsFailing }: { readonly timeoutMs: number; readonly skipsFailing: boolean },
+    signal: AbortSignal,
+  ): Promise<readonly WebhookStatusJson[]> {
+    const { clock, timers } = this.#deps;
+    if (this.#deliveries.length === 0) return [];
+    const head = await this.store.head();
+    let progress = { eventsLeft: Number.POSITIVE_INFINITY, atMs: 0 };
+    for (;;) {
+      const behind = this.#deliveries.filter(({ position }) => position < head);
+      const eventsLeft = behind.reduce((sum, { position }) => sum + head - position, 0);
+      if (eventsLeft < progress.eventsLeft) progress = { eventsLeft, atMs: clock.monotonicMs() };
+      const endpoints = behind.map(({ status }) => status);
+      const isDone = endpoints.every(({ failures }) => skipsFailing && failures > 0);
+      if (isDone || clock.monotonicMs() - progress.atMs >= timeoutMs) return endpoints;
+      await timers.sleep(DELIVERY_POLL_MS, signal);
+    }
   }
 
   async #expire(signal: AbortSignal): Promise<void> {

@@ -88,6 +88,11 @@ export class WebhookDelivery {
     return { ...status, waitingSince: new Date(failure.eventMs).toISOString(), error: failure.reason };
   }
 
+  /** The number of the last event that needs no delivery any more. */
+  get position(): number {
+    return this.#position ?? 0;
+  }
+
   /** Loads the start position; a new endpoint gets no earlier events. Call it before the node accepts pushes. */
   async open(): Promise<number> {
     const { store } = this.#deps;

@@ -20,6 +20,8 @@ import { LeaveCluster, type LeaveClusterDeps } from "./leave-cluster.ts";
 
 /** How long a leaving node waits for its ops to reach other nodes, or for any progress with its blobs. */
 const LEAVE_TIMEOUT_MS = 60_000;
+/** How long a dry run waits to reach another member. */
+const CHECK_TIMEOUT_MS = 5_000;
 const HANDSHAKE_TIMEOUT_MS = 5_000;
 const MEMBER_LIST_TIMEOUT_MS = 5_000;
 const MEMBERS_ASKED_AT_ONCE = 16;
@@ -37,6 +39,8 @@ type DeparturesDeps = LeaveClusterDeps &
     readonly drain: Pick<Drain, "endForRemoval" | "restore">;
     readonly pushes: Pick<ActivePushes, "waitUntilFinished">;
   };
+
+type Departure = Omit<DepartureRequest, "node">;
 
 export class Departures {
   readonly #deps: DeparturesDeps;
@@ -56,9 +60,9 @@ export class Departures {
   }
 
   /** @throws {RegistryError} as `LeaveCluster.run` does, and when the member does not answer. */
-  async run(member: ClusterMember, action: DepartureRequest["action"], signal: AbortSignal): Promise<void> {
-    if (member.isSelf) return await this.#perform(action, signal);
-    const refusal = await this.#forward(member, action, signal);
+  async run(member: ClusterMember, departure: Departure, signal: AbortSignal): Promise<void> {
+    if (member.isSelf) return await this.#perform(departure, signal);
+    const refusal = await this.#forward(member, departure, signal);
     if (refusal === undefined) return;
     const { isConflict, message, detail } = refusal;
     throw isConflict
@@ -67,11 +71,11 @@ export class Departures {
   }
 
   /** Answers `PeerCalls.depart`. */
-  async answer({ node, action }: DepartureRequest, signal: AbortSignal): Promise<DepartureRefusal | undefined> {
+  async answer({ node, ...departure }: DepartureRequest, signal: AbortSignal): Promise<DepartureRefusal | undefined> {
     const own = this.#deps.metadata.self.node;
     if (node !== own) throw new RegistryError("NAME_UNKNOWN", { node }, { message: `this is ${own}, not ${node}` });
     try {
-      await this.#perform(action, signal);
+      await this.#perform(departure, signal);
       return undefined;
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
@@ -102,10 +106,12 @@ export class Departures {
     return isAdmitted();
   }
 
-  async #perform(action: DepartureRequest["action"], signal: AbortSignal): Promise<void> {
+  async #perform({ action, isForced = false }: Departure, signal: AbortSignal): Promise<void> {
     const { metadata, membership, drain, pushes, regionChecks, config, timers } = this.#deps;
     if (action === "rejoin") return await membership.rejoin();
-    await this.#leaveCluster.expectPossible(LEAVE_TIMEOUT_MS, signal);
+    const options = { timeoutMs: action === "leave" ? LEAVE_TIMEOUT_MS : CHECK_TIMEOUT_MS, isForced };
+    await this.#leaveCluster.expectPossible(options, signal);
+    if (action === "check-leave") return;
     this.#activeLeaves += 1;
     try {
       // The health check fails from now on, and pushes keep coming until the load balancer has noticed.
@@ -114,7 +120,7 @@ export class Departures {
       signal.throwIfAborted();
       // A node that has left writes nothing, so its drain ends beforehand.
       if (await drain.endForRemoval(metadata.self.node, metadata.self.node)) this.#hasEndedDrain = true;
-      await this.#leaveCluster.run(LEAVE_TIMEOUT_MS, signal);
+      await this.#leaveCluster.run(options, signal);
     } finally {
       this.#activeLeaves -= 1;
       await this.#restoreDrain();
@@ -130,9 +136,10 @@ export class Departures {
 
   async #forward(
     { node, address, status, features }: ClusterMember,
-    action: DepartureRequest["action"],
+    departure: Departure,
     signal: AbortSignal,
   ): Promise<DepartureRefusal | undefined> {
+    const { action } = departure;
     const { peers, ownInfo, directory, config, timers, membership } = this.#deps;
     const peer = directory.peer(node);
     // Use a separate connection: the peer directory closes its own as soon as the member has left.
@@ -151,7 +158,7 @@ export class Departures {
       if (action === "rejoin" && features.includes(INVITED_FEATURE)) {
         await link.gossip(membership.gossipAbout(node), signal);
       }
-      return await link.depart({ node, action }, signal);
+      return await link.depart({ node, ...departure }, signal);
     });
     if (failure === undefined) return answer;
     signal.throwIfAborted();
@@ -172,6 +179,10 @@ function refusalForFailure(
       hint: "restart its process, then admit it again; if it has moved, ask it directly with --server",
     };
     return { isConflict: true, message: `${node} has left, and ${problem}`, detail };
+  }
+  if (action === "check-leave" && reason === "refused") {
+    const hint = "a node of an earlier release has no such check; upgrade it, or try the leave itself";
+    return { isConflict: false, message: `${node} cannot check its leave: ${error.message}`, detail: { node, hint } };
   }
   // The "left" status may be stale: the node may have rejoined during a partition, and hold the only copy of pushes.
   const hint =

@@ -15,6 +15,7 @@ import { allReplicasOf, targetsOf } from "../../protocol/image-targets.ts";
 import { Ring } from "../../protocol/placement.ts";
 import { formerRepositories } from "../../storage/gc/former-repositories.ts";
 import { Images } from "../../storage/images/images.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { TableScan, type TableScanDeps } from "../../storage/rows/table-scan.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -85,6 +86,22 @@ export class HandOverPolicy {
     for (const repo of await this.#images.repositoriesWith(blob)) {
       // The link of a mounted blob outlives the images that had it.
       for await (const _ of this.#images.graphOf(repo).ancestorsOf(blob)) throw this.#lastHolderError(repo, regions);
+    }
+  }
+
+  /** @throws {RegistryError} as `expectUnneeded` does, if none of `regions` may take one of the `held` blobs. */
+  async expectPlaceable(
+    held: AsyncIterable<SizedBlob>,
+    regions: readonly Region[],
+    signal: AbortSignal,
+  ): Promise<void> {
+    const policy = this.#deps.policy.current();
+    if (regions.some((region) => !isRestricted(policy, region))) return;
+    for await (const { digest } of held) {
+      signal.throwIfAborted();
+      if ((await this.allowedAmong(regions, digest))?.length === 0) await this.expectUnneeded(digest, regions);
+      // Only a blob that is in no repository awaits a lookup, and no image needs that.
+      this.#awaitingLookup.delete(digest);
     }
   }
 

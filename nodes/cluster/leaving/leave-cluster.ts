@@ -1,8 +1,8 @@
 /**
- * Removes this node from the cluster permanently. The node blocks writes, waits until its ops are durable in every
- * reachable region and every blob has another holder, announces the leave, and keeps answering probes briefly. A
- * restart neither leaves the cluster nor undoes a leave. If the hand-over stalls, the node resumes normal service,
- * and the next attempt reuses the progress.
+ * Removes this node from the cluster permanently. The node blocks writes, delivers its events, waits until its ops are
+ * durable in every reachable region and every blob has another holder, announces the leave, and keeps answering probes
+ * briefly. A restart neither leaves the cluster nor undoes a leave. If the hand-over stalls, the node resumes normal
+ * service, and the next attempt reuses the progress.
  *
  * Without `peers.tls.renew`, a node that has left becomes a member again if it starts on an empty data directory.
  */
@@ -21,6 +21,7 @@ import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
 import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
+import type { Events } from "../events/events.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
@@ -45,7 +46,12 @@ export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> &
     readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "checked">;
     readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
     readonly membership: Pick<Membership, "members" | "announceLeave" | "hasLeft">;
+    readonly events: Pick<Events, "awaitDeliveries">;
+    readonly findLosses: (alsoLeaving: readonly NodeId[]) => readonly string[];
   };
+
+/** `isForced` accepts the losses that `findLosses` names. It overrides no other check. */
+export type LeaveOptions = { readonly timeoutMs: number; readonly isForced: boolean };
 
 export class LeaveCluster {
   readonly #deps: LeaveClusterDeps;
@@ -56,20 +62,24 @@ export class LeaveCluster {
   }
 
   /**
-   * Checks the preconditions without affecting clients. Waits up to `timeoutMs` to reach another member, if any.
-   * @throws {RegistryError} as `run` does.
+   * Checks the preconditions without affecting clients, for a leave and for its dry run. Waits up to `timeoutMs` to
+   * reach another member, if any.
+   * @throws {RegistryError} as `run` does; `UNSUPPORTED` (409) also if something would be lost with this node.
    */
-  async expectPossible(timeoutMs: number, signal: AbortSignal): Promise<void> {
-    const { membership, clock, timers } = this.#deps;
+  async expectPossible({ timeoutMs, isForced }: LeaveOptions, signal: AbortSignal): Promise<void> {
+    const { membership, metadata, clock, timers } = this.#deps;
     const deadlineMs = clock.monotonicMs() + timeoutMs;
-    while (!membership.hasLeft) {
+    for (;;) {
+      if (membership.hasLeft) return;
       this.#assertWriteConcernSatisfiable();
-      if (this.#remainingPeers().length > 0) return;
+      if (this.#remainingPeers().length > 0) break;
       if (this.#unreachableMembers().length === 0 || clock.monotonicMs() >= deadlineMs) {
         throw retryLaterError(NO_PEERS_MESSAGE);
       }
       await timers.sleep(POLL_PERIOD_MS, signal);
     }
+    await new HandOverPolicy(this.#deps).expectPlaceable(metadata.reader.blobs(), this.#otherRegions(), signal);
+    if (!isForced) this.#assertNothingLost();
   }
 
   /**
@@ -78,9 +88,9 @@ export class LeaveCluster {
    * @throws {RegistryError} `UNAVAILABLE` when the hand-over makes no progress for `timeoutMs`, or no peer is reachable;
    * `UNSUPPORTED` (409) when a rule of the policy needs this node, or it was admitted again meanwhile.
    */
-  async run(timeoutMs: number, signal: AbortSignal): Promise<void> {
+  async run(options: LeaveOptions, signal: AbortSignal): Promise<void> {
     const isFirst = this.#leaving === undefined;
-    this.#leaving ??= this.#leave(timeoutMs, signal).finally(() => {
+    this.#leaving ??= this.#leave(options, signal).finally(() => {
       this.#leaving = undefined;
     });
     try {
@@ -88,21 +98,21 @@ export class LeaveCluster {
     } catch (cause) {
       // The shared attempt may have failed only because its first caller aborted, so retry for this one.
       if (isFirst || signal.aborted || cause instanceof RegistryError) throw cause;
-      await this.run(timeoutMs, signal);
+      await this.run(options, signal);
     }
   }
 
-  async #leave(timeoutMs: number, signal: AbortSignal): Promise<void> {
-    const { metadata, membership, clock, timers } = this.#deps;
+  async #leave(options: LeaveOptions, signal: AbortSignal): Promise<void> {
+    const { metadata, membership, timers } = this.#deps;
     if (membership.hasLeft) return;
     const { writeGate } = metadata;
-    const deadlineMs = clock.monotonicMs() + timeoutMs;
     this.#assertWriteConcernSatisfiable();
     writeGate.hold("leaving", "it is leaving the cluster");
     try {
-      await this.#finishWrites(timeoutMs, signal);
+      await this.#finishWrites(options.timeoutMs, signal);
+      await this.#deliverEvents(options, signal);
       // Later ops need no hand-over: other nodes write them, and so hold them.
-      await this.#handOver(metadata.versionVector(), { deadlineMs, timeoutMs }, signal);
+      await this.#handOver(metadata.versionVector(), options, signal);
       await membership.announceLeave();
     } catch (cause) {
       writeGate.lift("leaving");
@@ -135,13 +145,22 @@ export class LeaveCluster {
     await withTimeout(timers, timeoutMs, finish, signal);
   }
 
+  /** Only the node where an event happened sends it, so no other node would. @throws {RegistryError} `UNAVAILABLE` */
+  async #deliverEvents({ timeoutMs, isForced }: LeaveOptions, signal: AbortSignal): Promise<void> {
+    const [behind] = await this.#deps.events.awaitDeliveries({ timeoutMs, skipsFailing: isForced }, signal);
+    if (behind === undefined || isForced) return;
+    const reason = behind.error === undefined ? "" : ` (${behind.error})`;
+    throw retryLaterError(`events still wait for webhook ${behind.endpoint}${reason}`);
+  }
+
   /** Any progress with a blob moves the deadline to `timeoutMs` later. @throws {RegistryError} `UNAVAILABLE` */
   async #handOver(
     requiredOps: VersionVector,
-    { deadlineMs, timeoutMs }: { readonly deadlineMs: number; readonly timeoutMs: number },
+    { timeoutMs, isForced }: LeaveOptions,
     signal: AbortSignal,
   ): Promise<void> {
     const { metadata, blobs, clock, timers } = this.#deps;
+    const deadlineMs = clock.monotonicMs() + timeoutMs;
     const directory = { reachable: () => this.#remainingPeers() };
     const handOver = new HandOverBlobs({
       reader: metadata.reader,
@@ -154,13 +173,13 @@ export class LeaveCluster {
       timers,
     });
     try {
-      for (let why = await this.#findBlocker(requiredOps, handOver, signal); why !== undefined;) {
+      for (let why = await this.#findBlocker(requiredOps, handOver, isForced, signal); why !== undefined;) {
         // After an abort, the calls failed because of the signal, so `why` says nothing about the peers.
         signal.throwIfAborted();
         const giveUpAtMs = Math.max(deadlineMs, handOver.lastProgressAtMs + timeoutMs);
         if (clock.monotonicMs() >= giveUpAtMs) throw retryLaterError(why);
         await timers.sleep(POLL_PERIOD_MS, signal);
-        why = await this.#findBlocker(requiredOps, handOver, signal);
+        why = await this.#findBlocker(requiredOps, handOver, isForced, signal);
       }
     } finally {
       await handOver.close();
@@ -188,6 +207,7 @@ export class LeaveCluster {
   async #findBlocker(
     requiredOps: VersionVector,
     handOver: HandOverBlobs,
+    isForced: boolean,
     signal: AbortSignal,
   ): Promise<string | undefined> {
     const requests = this.#remainingPeers().map(async (member) => ({
@@ -204,6 +224,8 @@ export class LeaveCluster {
     this.#assertWriteConcernSatisfiable();
     const unmet = this.#writeConcernLost(possiblyLeaving);
     if (unmet !== undefined) return `other nodes may be leaving too: ${unmet}`;
+    const [loss] = isForced ? [] : this.#deps.findLosses(possiblyLeaving);
+    if (loss !== undefined) return this.#describeLosses([loss], possiblyLeaving);
     const upToDateRegions = new Set(
       successors.filter(({ report }) => report?.held.covers(requiredOps) === true).map(({ region }) => region),
     );
@@ -237,6 +259,19 @@ export class LeaveCluster {
     return isInDoubt ? "its disk has failed during a delete, so restart it first" : undefined;
   }
 
+  #assertNothingLost(): void {
+    const losses = this.#deps.findLosses([]);
+    if (losses.length === 0) return;
+    const message = this.#describeLosses(losses, []);
+    const hint = "first set that up on a node that stays, or repair the webhook; --force accepts the loss";
+    throw new RegistryError("UNSUPPORTED", { losses, hint }, { status: 409, message });
+  }
+
+  #describeLosses(losses: readonly string[], others: readonly NodeId[]): string {
+    const leaving = [this.#deps.metadata.self.node, ...others];
+    return `without ${leaving.join(", ")}, the cluster would lose ${losses.join("; and ")}`;
+  }
+
   #assertWriteConcernSatisfiable(): void {
     const message = this.#writeConcernLost([]);
     if (message === undefined) return;
@@ -258,14 +293,17 @@ export class LeaveCluster {
 
   /** Skips unreferenced blobs that no other member may hold. Returns the members that must answer first. */
   async #skipBarredBlobs(handOver: HandOverBlobs, signal: AbortSignal): Promise<readonly NodeId[]> {
-    const { directory, membership } = this.#deps;
-    const barred = async () =>
-      await handOver.barredFrom([...new Set(otherMembers(directory, membership).map(({ region }) => region))]);
+    const barred = async () => await handOver.barredFrom(this.#otherRegions());
     if ((await barred()).length === 0) return [];
     const unresponsive = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
     // Check again, because the barrier may have brought a manifest or a policy.
     if (unresponsive.length === 0) for (const digest of await barred()) handOver.drop(digest);
     return unresponsive;
+  }
+
+  #otherRegions(): readonly Region[] {
+    const { directory, membership } = this.#deps;
+    return [...new Set(otherMembers(directory, membership).map(({ region }) => region))];
   }
 
   #unreachableMembers(): readonly NodeId[] {

@@ -17,7 +17,13 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
   summary: "Evict, admit, drain or undrain a member, or let it leave",
   handle: async ({ json, actor, signal }, deps) => {
     const { operations } = deps;
-    const { node, action } = json;
+    const { node, action, force = false, dryRun = false } = json;
+    if (action !== "leave" && (force || dryRun)) {
+      throw new RegistryError("UNSUPPORTED", undefined, {
+        status: 400,
+        message: "force and dryRun work only with leave",
+      });
+    }
     expectMemberActionPermitted(action, operations.restrictions);
     if (!isNodeId(node)) throw new RegistryError("NAME_UNKNOWN", undefined, { message: "no member has this name" });
     expectMemberChangeAllowed(node, action, deps);
@@ -30,9 +36,11 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
       return { node, status: member.status, drained, confirmed, ...defined({ endedDrill }) };
     }
     const left = action !== "admit" && operations.bucketNeighbours.hasPrefix(node) ? { objectsRemain: true } : {};
-    if (action !== "evict") {
-      return { node, status: await operations.changeMember.run(node, action, signal, actor), ...left };
+    if (action === "leave") {
+      const leave = { node, actor, isForced: force, isDryRun: dryRun };
+      return { node, status: await operations.changeMember.leave(leave, signal), ...left };
     }
+    if (action === "admit") return { node, status: await operations.changeMember.run(node, action, signal, actor) };
     const removal = await operations.evictMember.run({ node, actor, keepKey: json.keepKey === true }, signal);
     const evicted = { node, status: "evicted" as const, removal, ...left };
     return removal.caKey ? { ...evicted, caKey: true } : evicted;

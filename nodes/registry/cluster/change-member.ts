@@ -16,6 +16,13 @@ export type ChangeMemberDeps = {
   readonly drain: Pick<Drain, "endForRemoval">;
 };
 
+type Leave = {
+  readonly node: NodeId;
+  readonly actor: string;
+  readonly isForced?: boolean;
+  readonly isDryRun?: boolean;
+};
+
 /** Runs an operator's command on a member: evict it, admit it to the cluster, or have it leave gracefully. */
 export class ChangeMember {
   readonly #deps: ChangeMemberDeps;
@@ -38,6 +45,7 @@ export class ChangeMember {
     signal: AbortSignal,
     actor = ANONYMOUS,
   ): Promise<MemberStatus> {
+    if (action === "leave") return await this.leave({ node, actor }, signal);
     const { membership, departures, drain } = this.#deps;
     const { auditLog, admission } = this.#deps.accounts;
     const isKnown = (): boolean => membership.members().some((one) => one.node === node);
@@ -57,20 +65,28 @@ export class ChangeMember {
     }
     const member = this.find(node);
     const entry = { action: `member.${action}`, subject: node };
-    if (action === "leave") {
-      // The audit entry comes first, because a node that has left writes nothing.
-      if (member.status !== "left") await auditLog.record(actor, entry);
-      await departures.run(member, "leave", signal);
-      return this.find(node).status === "evicted" ? "evicted" : "left";
-    }
-
     const isSelfRejoin = action === "admit" && member.isSelf && (await departures.mayRejoin(signal));
     if (!isSelfRejoin) await membership.setEvicted(node, action === "evict");
     await auditLog.record(actor, entry);
     if (action === "evict") await drain.endForRemoval(node, actor);
     const { status } = this.find(node);
     if (action === "evict" || status !== "left") return status;
-    await departures.run(member, "rejoin", signal);
+    await departures.run(member, { action: "rejoin" }, signal);
     return "alive";
+  }
+
+  /** Returns the member's status afterwards. A dry run throws what the leave would. @throws {RegistryError} as `run`. */
+  async leave({ node, actor, isForced = false, isDryRun = false }: Leave, signal: AbortSignal): Promise<MemberStatus> {
+    const { departures, accounts } = this.#deps;
+    const member = this.find(node);
+    if (isDryRun) {
+      await departures.run(member, { action: "check-leave", isForced }, signal);
+      return member.status;
+    }
+    // The audit entry comes first, because a node that has left writes nothing.
+    const entry = { action: "member.leave", subject: node, ...(isForced && { detail: "forced" }) };
+    if (member.status !== "left") await accounts.auditLog.record(actor, entry);
+    await departures.run(member, { action: "leave", isForced }, signal);
+    return this.find(node).status === "evicted" ? "evicted" : "left";
   }
 }

@@ -150,6 +150,7 @@ describe("invalid input to members", () => {
     [["evict", "eu-1"], 5, "a node cannot evict or admit itself; ask another node", "--server"],
     [["admit", "eu-1"], 5, "a node cannot evict or admit itself; ask another node", "--server"],
     [["leave", "nobody-1"], 3, "no member has this name", "check the name"],
+    [["evict", "ap-1", "--force"], 2, "--force works only with leave", "members leave NODE"],
     [["evict"], 2, "missing required argument 'node'", "meridian members --help"],
     [["expel", "ap-1"], 2, "expel", "evict, admit, leave"],
     [["evict", "ap-1", "us-1"], 2, "too many arguments", ""],

@@ -77,6 +77,20 @@ test("a replacement rotates the key once, when its token is used, and that token
   await expect(redeem(eu, other)).rejects.toThrow("withdrawn");
 });
 
+test("the only node with the CA's key leaves only with --force, as its dry run says", async () => {
+  const eu = await startFounder();
+  const us = await enroll(eu, "us-1");
+  const refusal = { exitCode: 5, err: expect.stringMatching(/would lose the CA's key.*--force/s) };
+  const body = Buffer.from(JSON.stringify({ node: "us-1", action: "evict", dryRun: true }));
+  const headers = { "content-type": "application/json", authorization: AUTHORIZATION };
+
+  expect((await eu.request("/api/v1/members", { method: "POST", headers, body })).statusCode).toBe(400);
+  expect(await us.cli("members leave eu-1 --dry-run")).toMatchObject(refusal);
+  expect(await us.cli("members leave eu-1")).toMatchObject(refusal);
+  expect(await us.cli("members leave eu-1 --dry-run --force")).toMatchObject({ exitCode: 0, out: "" });
+  expect(await us.cli("members leave eu-1 --force")).toMatchObject({ exitCode: 0, out: "eu-1 left\n" });
+});
+
 test("a machine that has left stays out on an empty disk, until it is admitted", async () => {
   const eu = await startFounder();
   const us = await enroll(eu, "us-1");

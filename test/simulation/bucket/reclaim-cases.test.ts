@@ -123,7 +123,7 @@ describe("a node that returns", () => {
     await untilDeleting(scene);
 
     await scene.gone.run(async ({ departures, changeMember }) => {
-      await departures.run(changeMember.find(scene.gone.name), "rejoin", SIGNAL);
+      await departures.run(changeMember.find(scene.gone.name), { action: "rejoin" }, SIGNAL);
     });
     await scene.world.runFor(1_500);
     scene.bucket.faults.latencyMs = 2;

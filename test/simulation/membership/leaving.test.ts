@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
-import { LeaveCluster } from "../../../nodes/cluster/leaving/leave-cluster.ts";
+import { LeaveCluster, type LeaveOptions } from "../../../nodes/cluster/leaving/leave-cluster.ts";
 import { AskPeers } from "../../../nodes/registry/consistency/ask-peers.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
@@ -17,9 +17,13 @@ import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 const LARGE = imageNamed("large", { annotations: { note: "x".repeat(40_000) } });
 const NEVER = new AbortController().signal;
 
+function within(timeoutMs: number): LeaveOptions {
+  return { timeoutMs, isForced: false };
+}
+
 /** Returns the operation by which the node leaves. */
 function leaveOf(cluster: SimCluster, index: number, blobs = cluster.node(index).blobs): LeaveCluster {
-  const { metadata, directory, membership, timers, policy, kv } = cluster.node(index);
+  const { metadata, directory, membership, timers, policy, kv, events } = cluster.node(index);
   const clock = { monotonicMs: () => cluster.world.nowMs, wallMs: () => 0 };
   return new LeaveCluster({
     metadata,
@@ -29,6 +33,8 @@ function leaveOf(cluster: SimCluster, index: number, blobs = cluster.node(index)
     bucketNeighbours: { bucket: undefined, checked: async () => [] },
     directory,
     membership,
+    events,
+    findLosses: () => [],
     clock,
     timers,
   });
@@ -94,7 +100,7 @@ describe("a member that leaves", () => {
   test("takes no more writes, hands over what only it has, and leaves nothing missing", async () => {
     const cluster = await startNumbered({ nodes: 3 });
     const digest = await pushWhole(cluster, 2, "api");
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 2).run(within(60_000), NEVER));
 
     const late = push(cluster.node(2).metadata, imageNamed("late"));
     await expect(late).rejects.toThrow("it has left the cluster");
@@ -111,17 +117,17 @@ describe("a member that leaves", () => {
     const pushing = push(cluster.node(1).metadata, imageNamed("api"));
     await cluster.world.runFor(1);
 
-    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(within(5_000), NEVER)));
     expect(String(refusal)).toContain("its disk has not finished the last writes");
 
-    await cluster.world.run(Promise.all([pushing, leaveOf(cluster, 1).run(60_000, NEVER)]));
+    await cluster.world.run(Promise.all([pushing, leaveOf(cluster, 1).run(within(60_000), NEVER)]));
     expect(await cluster.world.run(cluster.node(0).metadata.reader.tag(REPO, LATEST))).toBeDefined();
     await cluster.stopAll();
   });
 
   test("has no replication lag, and causes none", async () => {
     const cluster = await startNumbered({ nodes: 3 });
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 2).run(within(60_000), NEVER));
     await cluster.at(2).shutDown();
     await cluster.world.run(push(cluster.node(0).metadata, imageNamed("next")));
     await cluster.world.runFor(30_000);
@@ -139,7 +145,7 @@ describe("a member that leaves", () => {
     const held = await pushWhole(cluster, 1, "held");
     await pushWhole(cluster, 2, "held");
     await cluster.world.run(push(cluster.node(2).metadata, LARGE));
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 2).run(within(60_000), NEVER));
 
     await cluster.at(2).shutDown();
     const { reader } = cluster.node(1).metadata;
@@ -154,7 +160,7 @@ describe("a member that leaves", () => {
     cutOff(cluster, 1);
     await cluster.world.runFor(10_000);
 
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 2).run(within(60_000), NEVER));
 
     expect(await holdersOf(cluster, digest)).toEqual(["n1", "n3"]);
     await cluster.stopAll();
@@ -168,7 +174,7 @@ describe("a member that leaves", () => {
     await cluster.world.run(staging.append(bytes));
 
     const uploading = refusalOf(blobs.commit(staging, digestOf(bytes), REPO));
-    await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+    await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(within(5_000), NEVER)));
 
     expect(await uploading).toMatchObject({ code: "UNAVAILABLE", message: expect.stringContaining("is leaving") });
     await cluster.stopAll();
@@ -185,7 +191,7 @@ describe("a member that leaves", () => {
     await give(cluster, 1, "api");
     hasStorageFault = true;
 
-    expect(String(await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(30_000, NEVER))))).toContain(end);
+    expect(String(await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(within(30_000), NEVER))))).toContain(end);
     await cluster.stopAll();
   });
 
@@ -202,7 +208,7 @@ describe("a member that leaves", () => {
     const cluster = await startNumbered({ nodes: 2, wrapPeers });
     await cluster.world.run(push(cluster.node(1).metadata, LARGE));
 
-    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(within(5_000), NEVER)));
 
     expect(refusal).toMatchObject({ code: "UNAVAILABLE" });
     expect(await holdersOf(cluster, LARGE.digest)).toEqual([]);
@@ -215,7 +221,7 @@ describe("a member that leaves", () => {
     await cluster.world.run(push(cluster.node(2).metadata, LARGE));
     await remove(cluster, 2, { kind: "manifest", repo: REPO, digest: LARGE.digest });
     cluster.healAll();
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 2).run(within(60_000), NEVER));
 
     expect(statusSeen(cluster, 0, 2)).toBe("left");
     await cluster.stopAll();
@@ -227,11 +233,11 @@ describe("a member that leaves", () => {
     await cluster.world.run(push(cluster.node(2).metadata, LARGE, []));
     await cluster.world.run(push(cluster.node(2).metadata, indexOf([LARGE])));
     await remove(cluster, 2, { kind: "manifest", repo: REPO, digest: LARGE.digest });
-    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(5_000, NEVER)));
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(within(5_000), NEVER)));
     expect(refusal).toMatchObject({ code: "UNAVAILABLE" });
 
     cluster.healAll();
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 2).run(within(60_000), NEVER));
     expect(await cluster.world.run(cluster.node(0).metadata.reader.tag(REPO, LATEST))).toBeDefined();
     await cluster.stopAll();
   });
@@ -242,7 +248,7 @@ describe("a member that leaves", () => {
     cutOff(cluster, 2);
     await cluster.world.runFor(10_000);
 
-    expect(await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(5_000, NEVER)))).toMatchObject({
+    expect(await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(within(5_000), NEVER)))).toMatchObject({
       code: "UNAVAILABLE",
       message: expect.stringContaining("no other node can be reached"),
     });
@@ -265,7 +271,7 @@ describe("a member that leaves", () => {
     const cluster = await startNumbered({ nodes: 3 });
     keepBytes(cluster);
     await give(cluster);
-    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(5_000, NEVER)));
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(within(5_000), NEVER)));
     expect(refusal).toMatchObject({
       code: "UNAVAILABLE",
       message: expect.stringMatching(/^not yet verified on any other node: 1 blob, \S+; this node stays/),
@@ -273,7 +279,7 @@ describe("a member that leaves", () => {
     expect(statusSeen(cluster, 0, 2)).toBe("alive");
 
     cluster.healAll();
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 2).run(within(60_000), NEVER));
     expect(statusSeen(cluster, 0, 2)).toBe("left");
     await cluster.stopAll();
   });
@@ -282,7 +288,7 @@ describe("a member that leaves", () => {
     const cluster = await startNumbered({ nodes: 3 });
     const digest = await pushWhole(cluster, 2, "api");
     await pushWhole(cluster, 1, "api");
-    const leaving = [1, 2].map(async (index) => await leaveOf(cluster, index).run(5_000, NEVER));
+    const leaving = [1, 2].map(async (index) => await leaveOf(cluster, index).run(within(5_000), NEVER));
     await cluster.world.run(Promise.all(leaving));
 
     for (const index of [1, 2]) await cluster.at(index).shutDown();
@@ -296,7 +302,9 @@ describe("a member that leaves", () => {
     await cluster.world.runFor(10_000);
     await cluster.world.run(push(cluster.node(2).metadata, imageNamed("api")));
 
-    const leaving = [1, 2].map(async (index) => String(await refusalOf(leaveOf(cluster, index).run(5_000, NEVER))));
+    const leaving = [1, 2].map(async (index) =>
+      String(await refusalOf(leaveOf(cluster, index).run(within(5_000), NEVER))),
+    );
 
     expect(await cluster.world.run(Promise.all(leaving))).toContainEqual(expect.stringContaining("are leaving too"));
     await cluster.stopAll();
@@ -307,7 +315,7 @@ describe("a member that leaves", () => {
     const digest = await upload(cluster, 1, "api");
     cluster.node(1).metadata.fence(new Error("the disk is failing"));
 
-    await cluster.world.run(leaveOf(cluster, 1).run(5_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 1).run(within(5_000), NEVER));
 
     expect(await holdersOf(cluster, digest)).toEqual(["n1", "n2"]);
     await cluster.stopAll();
@@ -325,7 +333,9 @@ describe("a member that leaves", () => {
     const ports = { disk, telemetry, clock: new SimClock(world), random: world.prngFor("again") };
     const blobs = await world.run(Blobs.open({ metadata, ...ports }));
 
-    expect(String(await world.run(refusalOf(leaveOf(cluster, 1, blobs).run(5_000, NEVER))))).toContain("1 blob");
+    expect(String(await world.run(refusalOf(leaveOf(cluster, 1, blobs).run(within(5_000), NEVER))))).toContain(
+      "1 blob",
+    );
     await cluster.stopAll();
   });
 
@@ -337,7 +347,7 @@ describe("a member that leaves", () => {
     await cluster.world.runFor(1_000);
     cluster.at(0).disk.rot(() => true);
 
-    await cluster.world.run(leaveOf(cluster, 1).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 1).run(within(60_000), NEVER));
 
     await cluster.at(1).shutDown();
     expect(await cluster.world.run(cluster.node(0).blobs.open(digest))).toBeDefined();
@@ -358,7 +368,7 @@ describe("a member that leaves", () => {
     hasStorageFault = true;
     await cluster.world.run(cluster.node(0).blobs.open(digest));
 
-    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(within(5_000), NEVER)));
 
     // Only its repair fetches it: at once, and after pauses of 0.25, 0.5, 1 and 2 seconds.
     expect([refusal, fetches]).toMatchObject([{ code: "UNAVAILABLE" }, 5]);
@@ -370,7 +380,7 @@ describe("a member that leaves", () => {
     for (const [left, right] of cluster.pairs()) cluster.network.set(left, right, { bytesPerSecond: 1_000_000 });
     await pushWhole(cluster, 3, "x".repeat(25_000_000), { annotations: {} });
 
-    expect(await cluster.world.run(refusalOf(leaveOf(cluster, 3).run(35_000, NEVER)))).toBe("it has left");
+    expect(await cluster.world.run(refusalOf(leaveOf(cluster, 3).run(within(35_000), NEVER)))).toBe("it has left");
     await cluster.stopAll();
   });
 
@@ -379,7 +389,7 @@ describe("a member that leaves", () => {
     cluster.network.cutOneWay(cluster.name(2), cluster.name(stuck), ["blobs"]);
     const digest = await pushWhole(cluster, 2, "api");
 
-    await cluster.world.run(leaveOf(cluster, 2).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 2).run(within(60_000), NEVER));
 
     expect(await holdersOf(cluster, digest)).toEqual([cluster.name(1 - stuck), "n3"]);
     await cluster.stopAll();
@@ -391,13 +401,13 @@ describe("a member that leaves", () => {
     await pushWhole(cluster, 2, "api");
     const leave = leaveOf(cluster, 2);
 
-    const asked = [1, 2].map(async () => await refusalOf(leave.run(5_000, NEVER)));
+    const asked = [1, 2].map(async () => await refusalOf(leave.run(within(5_000), NEVER)));
     const ends = await cluster.world.run(Promise.all(asked));
 
     expect(ends).toMatchObject([{ code: "UNAVAILABLE" }, { code: "UNAVAILABLE" }]);
     cluster.healAll();
-    await cluster.world.run(leave.run(60_000, NEVER));
-    await cluster.world.run(leave.run(60_000, NEVER));
+    await cluster.world.run(leave.run(within(60_000), NEVER));
+    await cluster.world.run(leave.run(within(60_000), NEVER));
     await cluster.stopAll();
   });
 
@@ -415,7 +425,7 @@ describe("a member that leaves", () => {
       () => undefined,
     );
 
-    const asked = [first.signal, NEVER].map(async (signal) => await refusalOf(leave.run(60_000, signal)));
+    const asked = [first.signal, NEVER].map(async (signal) => await refusalOf(leave.run(within(60_000), signal)));
     const ends = await cluster.world.run(Promise.all(asked));
 
     expect(ends).toEqual([expect.anything(), "it has left"]);
@@ -437,12 +447,12 @@ describe("a member that leaves", () => {
     await world.runFor(200);
     await cluster.at(wrong).crash();
 
-    expect(await refusalOf(world.run(leaveOf(cluster, 1).run(5_000, NEVER)))).toMatchObject({
+    expect(await refusalOf(world.run(leaveOf(cluster, 1).run(within(5_000), NEVER)))).toMatchObject({
       message: expect.stringContaining(`if it is gone for good, meridian release ${origin} merges them`),
     });
 
     await world.run(heard.metadata.release(origin));
-    expect(await refusalOf(world.run(leaveOf(cluster, 1).run(60_000, NEVER)))).toBe("it has left");
+    expect(await refusalOf(world.run(leaveOf(cluster, 1).run(within(60_000), NEVER)))).toBe("it has left");
     await cluster.at(heard.name).shutDown();
     expect(cluster.node(2).metadata.upto(origin)).toBe(4);
     await cluster.stopAll();
@@ -459,7 +469,7 @@ describe("a member that leaves", () => {
     cluster.network.healOneWay(leaving, evicted, ["blobs"]);
     await cluster.world.runFor(10_000);
 
-    expect(await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(60_000, NEVER)))).toMatchObject({
+    expect(await cluster.world.run(refusalOf(leaveOf(cluster, 2).run(within(60_000), NEVER)))).toMatchObject({
       message: expect.stringContaining("no other node can be reached"),
     });
     await cluster.stopAll();
@@ -504,7 +514,7 @@ describe("a member whose last batch has failed in its store", () => {
     const { cluster, blob } = await failingNext();
     await cluster.world.run(refusalOf(push(cluster.node(1).metadata, imageNamed("next"))));
 
-    await cluster.world.run(leaveOf(cluster, 1).run(60_000, NEVER));
+    await cluster.world.run(leaveOf(cluster, 1).run(within(60_000), NEVER));
 
     expect(await holdersOf(cluster, blob)).toEqual(["n1", "n2"]);
     await cluster.stopAll();
@@ -514,7 +524,7 @@ describe("a member whose last batch has failed in its store", () => {
     const { cluster } = await failingNext();
     await refusalOf(remove(cluster, 1, { kind: "manifest", repo: REPO, digest: imageNamed("api").digest }));
 
-    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(5_000, NEVER)));
+    const refusal = await cluster.world.run(refusalOf(leaveOf(cluster, 1).run(within(5_000), NEVER)));
 
     expect(String(refusal)).toContain("restart it first");
     await cluster.stopAll();

@@ -1,6 +1,10 @@
 /** A node that leaves obeys the policy, and does not leave a cluster behind that cannot. */
 import { describe, expect, test } from "vitest";
+import { scannerOn } from "../../../cluster-sim/edges/hub-gate.ts";
+import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
+import { CA_KEY_FEATURE } from "../../../shared/cluster/member.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, LAZY, SETTLE_MS, THREE } from "./placing.ts";
@@ -18,6 +22,12 @@ async function leaving({ node, name }: Member): Promise<unknown> {
 
 async function leave(member: Member): Promise<unknown> {
   return await member.run(async () => await leaving(member));
+}
+
+/** Resolves with the member's status, or with the message of the refusal. */
+async function leaveWith(at: Member, { name }: Member, options: { isForced?: boolean; isDryRun?: boolean }) {
+  const request = { node: name, actor, ...options };
+  return await at.run(async ({ changeMember }) => await changeMember.leave(request, SIGNAL).catch(messageOf));
 }
 
 async function restricted(...names: readonly string[]): Promise<SimCluster> {
@@ -156,7 +166,9 @@ test("the last node that may hold a repository is told the rule, and leaves once
     status: 409,
     message: "eu-1 is the last node that may hold eu-only/app: replication rule 1 (eu-only/**) keeps it out of ap, us",
   });
+  expect(await leaveWith(eu, eu, { isDryRun: true, isForced: true })).toContain("the last node that may hold");
   await eu.deleteManifest(REPO, digest);
+  expect(await leaveWith(eu, eu, { isDryRun: true })).toBe("alive");
   expect(await leave(eu)).toBe("left");
 });
 
@@ -171,6 +183,9 @@ describe("a write concern", () => {
       message:
         "without us-1, replication rule 1 (prod/**) has a write concern of 2 regions, but only eu can hold its images",
     });
+    expect(await leaveWith(cluster.at("eu-1"), cluster.at("us-1"), { isDryRun: true, isForced: true })).toContain(
+      "has a write concern of 2 regions",
+    );
     await cluster.apply({});
     expect(await leave(cluster.at("us-1"))).toBe("left");
   });
@@ -196,6 +211,91 @@ describe("a write concern", () => {
       { unsatisfiableRules: [expect.stringContaining("rule 1 (prod/**) has a write concern of 2 regions")] },
       { unsatisfiableRules: ["replication rule 1 needs more regions than can hold its images"] },
     ]);
+  });
+});
+
+describe("what only one node provides", () => {
+  async function withCaKeys(): Promise<SimCluster> {
+    const cluster = await SimCluster.start(THREE);
+    for (const { process } of cluster.members.slice(1)) process.membership.addFeature(CA_KEY_FEATURE);
+    await cluster.world.runFor(3_000);
+    return cluster;
+  }
+
+  test("is named by the dry run and by the leave, which then needs force", async () => {
+    const cluster = await withCaKeys();
+    const [asked, first, last] = [cluster.at(0), cluster.at(1), cluster.at(2)];
+    const refusal = expect.stringContaining(`without ${last.name}, the cluster would lose the CA's key`);
+
+    expect(await leaveWith(asked, first, { isDryRun: true })).toBe("alive");
+    expect(await leaveWith(asked, first, {})).toBe("left");
+    expect(await leaveWith(asked, last, { isDryRun: true })).toEqual(refusal);
+    expect(await leaveWith(asked, last, {})).toEqual(refusal);
+    expect(await leaveWith(asked, last, { isDryRun: true, isForced: true })).toBe("alive");
+    expect(await leaveWith(asked, last, { isForced: true })).toBe("left");
+  });
+
+  test("is not lost by two nodes that leave at once", async () => {
+    const cluster = await withCaKeys();
+
+    expect(await cluster.world.run(Promise.all(cluster.members.slice(1).map(leaving)))).toContainEqual(
+      expect.objectContaining({ message: expect.stringContaining("the CA's key") }),
+    );
+  });
+
+  test("includes a scanner, if a gate has no other in a region that may hold its images", async () => {
+    const cluster = SimCluster.unstarted(["eu-1", "us-1"]);
+    const scanner = scannerOn(new SimTimers(cluster.world), 1);
+    await cluster.startAll({ config: { scanner: { trivy: {} } }, scanner });
+    const eu = cluster.at("eu-1");
+    const checkUnder = async (gate: object): Promise<string> => {
+      await cluster.apply({ replication: [EU_ONLY], security: [{ match: "**", blockSeverity: "high", ...gate }] });
+      return await leaveWith(eu, eu, { isDryRun: true });
+    };
+
+    expect(await checkUnder({})).toBe("without eu-1, the cluster would lose the last scanner for security rule 1 (**)");
+    expect(await checkUnder({ unscanned: "allow" })).toContain("the last scanner");
+    expect(await checkUnder({ match: "open/**" })).toBe("alive");
+    expect(await checkUnder({ enforce: false })).toBe("alive");
+  });
+});
+
+describe("webhook events", () => {
+  const EVENTS = 6;
+
+  /** The receiver takes 15 s for each event of us-1, and so more than a leave's timeout for all. */
+  async function withEvents(receiver: { status: number; taken: number }): Promise<SimCluster> {
+    const cluster = SimCluster.unstarted(["eu-1", "us-1"]);
+    const sendWebhook = async () => {
+      await cluster.world.delay(15_000);
+      if (receiver.status === 200) receiver.taken += 1;
+      return { status: receiver.status };
+    };
+    const webhooks = [{ url: "http://127.0.0.1/", events: ["image.pushed"] }];
+    await cluster.startAll({ config: { webhooks }, ports: { sendWebhook } });
+    for (const layer of LAYERS.slice(0, EVENTS)) await cluster.at("us-1").push("app", layer);
+    return cluster;
+  }
+
+  test.each([false, true])(
+    "are delivered before the node has left, however long it takes (force: %s)",
+    async (isForced) => {
+      const receiver = { status: 200, taken: 0 };
+      const cluster = await withEvents(receiver);
+
+      expect([await leaveWith(cluster.at(0), cluster.at(1), { isForced }), receiver.taken]).toEqual(["left", EVENTS]);
+    },
+  );
+
+  test("that the receiver does not take keep the node in the cluster, unless it is forced", async () => {
+    const cluster = await withEvents({ status: 500, taken: 0 });
+    const [eu, us] = [cluster.at(0), cluster.at(1)];
+
+    expect(await leaveWith(eu, us, {})).toContain(
+      "events still wait for webhook 1 (http://127.0.0.1) (it answered 500)",
+    );
+    expect(await leaveWith(eu, us, { isDryRun: true })).toMatch(/would lose the events since .* it answered 500$/);
+    expect(await leaveWith(eu, us, { isForced: true })).toBe("left");
   });
 });
 

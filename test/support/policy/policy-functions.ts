@@ -15,6 +15,7 @@ import { releaseRules } from "../../../shared/policy/release-rules.ts";
 import { removedProtections } from "../../../shared/policy/removed-protections.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { unmetConcerns, unsatisfiableRules, writeConcernLost } from "../../../shared/policy/unsatisfiable-rules.ts";
+import { gatesLosingScanner } from "../../../shared/policy/unscannable-gates.ts";
 import { wholeImages } from "../../../shared/policy/whole-images.ts";
 
 /** Measured together, because measuring takes longer than most steps. */
@@ -57,6 +58,7 @@ export function runPolicyFunctions(
   measure("unsatisfiable rules", () => unsatisfiableRules(policy, others));
   measure("unmet concerns", () => unmetConcerns(policy, regions, others));
   measure("leave", () => writeConcernLost(policy, regions, others));
+  measure("lost scanners", () => gatesLosingScanner(policy, regions, others));
 
   const { replication, neverRules, immutable, retention, security, upstreams, exports } = policy;
   const fingerprint = () =>

@@ -18,6 +18,7 @@ export type InviteOptions = ConfirmOptions & {
   readonly dialOut?: true;
   readonly replace?: true;
   readonly keepKey?: true;
+  readonly force?: true;
   readonly dryRun?: true;
 };
 

@@ -45,7 +45,7 @@ const DESCRIPTIONS: Record<MemberAction, string> = {
 const DRY_RUNS: Partial<Record<MemberAction, string>> = {
   evict: "only list the pulls that would fail, and what would end",
   admit: "only list what would be merged",
-  leave: "only list the pulls that would fail",
+  leave: "only check whether it may leave, and list the pulls that would fail",
   drain: "only list the pulls that would fail",
 };
 /** The actions that cannot be undone. */
@@ -54,6 +54,7 @@ const QUESTIONS: Partial<Record<MemberAction, (node: string) => string>> = {
   admit: (node) => `Admit ${node}, and merge its changes? They can replace tags, even immutable ones.`,
 };
 const KEEP_KEY = "keep the signing key, because the machine was destroyed";
+const FORCE = "accept the loss of what only this node has: the CA's key, a scanner, logins or undelivered events";
 const EXAMPLES: readonly Example[] = [
   ["meridian members --format json", "for scripts"],
   ["meridian members invite us-1 --region us --host us.example.com", "add a node"],
@@ -70,7 +71,7 @@ export function define(program: CliCommand, session: Session): void {
   );
   // A subcommand's options may also come before its name. So `members` parses them all, and only their help is below.
   const sharedCount = members.options.length;
-  withInviteOptions(members).option("--dry-run").option("--keep-key").yesOption();
+  withInviteOptions(members).option("--dry-run").option("--keep-key").option("--force").yesOption();
   for (const option of members.options.slice(sharedCount)) option.hideHelp();
   const subcommand = (name: string) => withNodeOptions(httpCommand(members, name)).argument("<node>", "its name");
 
@@ -82,6 +83,7 @@ export function define(program: CliCommand, session: Session): void {
     const command = subcommand(action).description(DESCRIPTIONS[action]);
     if (DRY_RUNS[action] !== undefined) command.option("--dry-run", DRY_RUNS[action]);
     if (action === "evict") command.option("--keep-key", KEEP_KEY);
+    if (action === "leave") command.option("--force", FORCE);
     if (QUESTIONS[action] !== undefined) command.yesOption();
     command.action(async (node: string) => {
       const options = optionsFor(action, members);
@@ -103,6 +105,9 @@ function optionsFor(action: MemberAction | "invite" | undefined, members: CliCom
   const options = members.opts<InviteOptions>();
   if (action !== "invite") expectNoInviteOptions(options);
   expectKeepKeyApplies(action, options);
+  if (options.force === true && action !== "leave") {
+    throw usageError("--force works only with leave", "write meridian members leave NODE --force");
+  }
   const hasDryRun = action !== undefined && action !== "invite" && action in DRY_RUNS;
   if (options.dryRun !== true || hasDryRun) return options;
   throw usageError(
@@ -195,6 +200,9 @@ async function dryRun({ action, node }: NodeRemoval, options: InviteOptions, ses
   await printResult(session, options.format, { value: { node, ...found.json, removal }, text: "" });
   if (removal !== undefined) reportSecrets({ node, stage: "planned", removal }, options, session);
   warnOfFailingPulls(found, session);
+  if (action === "leave") {
+    await client.changeMember({ node, action, dryRun: true, ...(options.force && { force: true }) }, session.signal);
+  }
   if (options.dryRun === true) note(session, options.quiet, "nothing was changed");
 }
 
@@ -207,7 +215,7 @@ async function change(action: MemberAction, node: string, options: InviteOptions
   const before = action === "drain" ? undefined : await checkPulls();
   const call = action === "leave" ? { progress: createCountLine(session, options.quiet) } : {};
   const outcome = await client.changeMember(
-    { node, action, ...(options.keepKey && { keepKey: true }) },
+    { node, action, ...(options.keepKey && { keepKey: true }), ...(options.force && { force: true }) },
     session.signal,
     call,
   );

@@ -4,9 +4,11 @@
 export interface DepartRequest {
   'node'?: (string);
   'action'?: (string);
+  'isForced'?: (boolean);
 }
 
 export interface DepartRequest__Output {
   'node': (string);
   'action': (string);
+  'isForced': (boolean);
 }
