@@ -91,6 +91,9 @@ edges:
   While the hub is unreachable:
     - simulation/upstreams/edge: an edge answers at once while its hub hangs
     - simulation/upstreams/edge-reports: an edge follows a signed release
+  When the hub:
+    - simulation/upstreams/later-blocks: a new finding reaches an edge of an edge
+    - simulation/upstreams/later-blocks: an exception that expires blocks the image at an edge
   Edges, `follow` and `exports`:
     - simulation/upstreams/edge-reports: an edge follows a signed release
     - simulation/upstreams/follow: signatures of both formats follow

@@ -85,6 +85,7 @@ export class CurrentState {
     const listed = new Set([...tags, ...referrers].map(({ digest }) => digest));
     for (const key of edge.wantedAmong(tags.map((one) => ({ ...one, kind: "tag", repo }) as const))) {
       const { digest, hlc } = key;
+      if (hub.mayBeBlocked(digest)) continue;
       const served = edge.served(key);
       if (hub.explain(key, served, hlc) === undefined) yield `${edge.describe(key)}, not ${imageName(digest)}`;
       if (served !== digest || hub.wasDeleted(repo, digest)) continue;

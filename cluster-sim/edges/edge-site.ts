@@ -68,6 +68,7 @@ export class EdgeSite {
         return cause.message;
       });
     if (stored === undefined || store.oracle.writesTo(key).length > writes) return;
+    if (this.#deps.hub.mayBeBlocked(stored) && pulled.includes("CVE-2099-1")) return;
     this.#deps.count("checked pulls");
     const what = (): string => `${store.describe(key)}, but a pull gets: ${pulled}`;
     this.#deps.findings.expect(pulled === imageName(stored), "a served tag is whole", what);

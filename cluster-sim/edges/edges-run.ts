@@ -18,8 +18,9 @@ import { inject, serverOn } from "./edge-faults.ts";
 import { EdgeSite } from "./edge-site.ts";
 import { checkWait } from "./edge-waits.ts";
 import { ExportedTags } from "./exported-tags.ts";
-import { GATE_RULE, ScannedCopies, scannerOn } from "./hub-gate.ts";
+import { gateRule, ScannedCopies, scannerOn } from "./hub-gate.ts";
 import { HubHistory } from "./hub-history.ts";
+import { checkLaterBlocks } from "./later-blocks.ts";
 import { pull, releaseOf, write } from "./releases.ts";
 
 const MEET_MS = 2_000;
@@ -47,7 +48,7 @@ export class EdgesRun {
     this.#export = new ExportedTags(this.#checking, plan.stripsPrefix);
     this.#hosts = this.#run.createCluster({
       target: this.#export.target,
-      scannerOn: (timers) => scannerOn(timers, plan.gate?.scanMs ?? 0),
+      scannerOn: (timers) => scannerOn(timers, plan.gate?.scanMs ?? 0, hub),
       onDurable: (op) => void hub.oracle.learn(op),
     });
     const rule = { every: plan.every, deltas: plan.deltaFaults !== undefined };
@@ -90,12 +91,18 @@ export class EdgesRun {
     const run = this.#run;
     await this.#found();
     this.#look();
+    const blocking = this.#changeBlocks();
     const begun = await run.begin(this.#plan.steps, async (step) => await this.#perform(step));
-    if (run.isClean()) await Promise.all(begun);
+    if (run.isClean()) await Promise.all([...begun, blocking]);
+    if (run.isClean() && this.#checking.hub.hasBlocked) await this.#applyHealed(false);
     for (const faults of this.#deltaFaults) await faults.stop();
     if (run.isClean() && run.deps.settings.forgetDeletesAfter !== undefined) await this.#forgetAll();
     if (run.isClean()) await this.#converge();
     if (run.isClean()) await this.#waitHealed();
+    if (run.isClean() && this.#plan.gate !== undefined) {
+      const setBlocking = async (isBlocking: boolean) => await this.#applyHealed(isBlocking);
+      await checkLaterBlocks({ ...this.#checking, hosts: this.#hosts, sites: this.#sites, setBlocking });
+    }
     if (!run.isClean()) return;
     for (const site of this.#sites) await this.#pullOffline(site);
     await Promise.all([...this.#sites.map(({ host }) => host), ...this.#hosts].map(async (host) => await host.stop()));
@@ -105,16 +112,44 @@ export class EdgesRun {
     const { world } = this.#checking;
     await Promise.all(this.#hosts.map(async (host) => await host.start()));
     await world.delay(MEET_MS);
-    const rule = { match: "shop/**", to: "https://target.test/mirror" };
-    const exports = [this.#plan.stripsPrefix ? { ...rule, stripPrefix: "shop" } : rule];
-    const security = this.#plan.gate && [GATE_RULE];
-    const text = JSON.stringify({ exports, security, forgetDeletesAfter: this.#run.deps.settings.forgetDeletesAfter });
-    await this.#hosts[0]?.ask(async ({ operations }) => await operations.applyPolicy.run({ text, actor: "operator" }));
+    await this.#apply(false);
     for (const { host, link } of this.#sites) {
       link.routeTo(serverOn(world.prngFor(`route of ${host.name}`).pick(this.#hosts)));
       await host.start();
     }
     await world.delay(MEET_MS);
+  }
+
+  /** Always at the same node, so that no two policies conflict. */
+  async #apply(isBlocking: boolean): Promise<void> {
+    this.#checking.hub.hasBlocked ||= isBlocking;
+    const rule = { match: "shop/**", to: "https://target.test/mirror" };
+    const exports = [this.#plan.stripsPrefix ? { ...rule, stripPrefix: "shop" } : rule];
+    const security = this.#plan.gate && [gateRule(isBlocking)];
+    const text = JSON.stringify({ exports, security, forgetDeletesAfter: this.#run.deps.settings.forgetDeletesAfter });
+    await this.#hosts[0]?.ask(async ({ operations }) => await operations.applyPolicy.run({ text, actor: "operator" }));
+  }
+
+  /** A node that has just restarted or had a full disk may still refuse writes. */
+  async #applyHealed(isBlocking: boolean): Promise<void> {
+    const { world } = this.#checking;
+    for (const endMs = world.nowMs + CONVERGE_MS_MAX; ; await world.delay(MEET_MS)) {
+      try {
+        return await this.#apply(isBlocking);
+      } catch (cause) {
+        if (world.nowMs >= endMs) throw cause;
+      }
+    }
+  }
+
+  async #changeBlocks(): Promise<void> {
+    const { world, note } = this.#checking;
+    const startedMs = world.nowMs;
+    for (const [at, atMs] of (this.#plan.gate === undefined ? [] : (this.#plan.blockChangesMs ?? [])).entries()) {
+      await world.delay(Math.max(0, startedMs + atMs - world.nowMs));
+      note("run", at % 2 === 0 ? "the gate blocks" : "the block ends");
+      await this.#apply(at % 2 === 0).catch(() => note("run", "the hub has not taken the policy"));
+    }
   }
 
   #look(): void {

@@ -1,21 +1,28 @@
 /**
- * A gate at the hub, with scanners that find nothing. Checks that no edge and no export's target gets an image before
- * a scan of it has ended.
+ * A gate at the hub, with scanners that find a vulnerability in half of the releases. Checks that no edge and no
+ * export's target gets an image before a scan of it has ended.
  */
 import type { Scanner } from "../../nodes/ports/scanner.ts";
 import type { Timers } from "../../nodes/ports/timers.ts";
 import { documentOf } from "../../shared/crdt/document.ts";
 import { EMPTY_REGISTER } from "../../shared/crdt/register.ts";
-import type { Digest } from "../../shared/oci/digest.ts";
+import { type Digest, parseDigest } from "../../shared/oci/digest.ts";
 import { imageOfVerdict, isUnjudged, VERDICTS } from "../../shared/security/verdict.ts";
 import { imageWith, isMadeHere } from "../model/images.ts";
 import type { Checking } from "./checking.ts";
+import type { HubHistory } from "./hub-history.ts";
 
-const NO_FINDINGS = { report: Buffer.from(JSON.stringify({ SchemaVersion: 2 })), gaps: [] };
+const FINDING = { VulnerabilityID: "CVE-2099-1", Severity: "HIGH" };
 
-export const GATE_RULE = { match: "shop/**", blockSeverity: "critical" };
+export function gateRule(isBlocking: boolean): object {
+  return { match: "shop/**", blockSeverity: isBlocking ? "high" : "critical" };
+}
 
-export function scannerOn(timers: Timers, scanMs: number): Scanner {
+export function scannerOn(timers: Timers, scanMs: number, hub: HubHistory): Scanner {
+  const scanOf = (digest: Digest) => {
+    const Results = [{ Vulnerabilities: hub.isVulnerable(digest) ? [FINDING] : [] }];
+    return { report: Buffer.from(JSON.stringify({ SchemaVersion: 2, Results })), gaps: [] };
+  };
   return {
     updatesDatabase: false,
     refreshDatabase: async () => 1,
@@ -24,9 +31,9 @@ export function scannerOn(timers: Timers, scanMs: number): Scanner {
     scanImage: async ({ manifest, blobs, read }, signal) => {
       for (const blob of blobs) await Array.fromAsync(read(blob));
       await timers.sleep(scanMs, signal);
-      return { ...NO_FINDINGS, sbom: Buffer.from(manifest.digest), sbomSuffices: true };
+      return { ...scanOf(manifest.digest), sbom: Buffer.from(manifest.digest), sbomSuffices: true };
     },
-    scanSbom: async () => NO_FINDINGS,
+    scanSbom: async (sbom) => scanOf(parseDigest(Buffer.from(sbom).toString())),
   };
 }
 

@@ -14,6 +14,8 @@ export function digestIn(version: Version | undefined): Digest | undefined {
 
 export class HubHistory {
   readonly oracle = new Oracle();
+  /** Whether a policy that blocks the vulnerable images has been sent to the hub. */
+  hasBlocked = false;
   readonly #releases = new Map<Digest, Release>();
 
   constructor(plan: EdgePlan) {
@@ -27,6 +29,16 @@ export class HubHistory {
     const release = this.#releases.get(digest);
     if (release === undefined) throw new Error(`nobody has pushed ${digest}`);
     return release;
+  }
+
+  /** True for the images and platforms of half of the releases, and for no signature. */
+  isVulnerable(digest: Digest): boolean {
+    const release = this.#releases.get(digest);
+    return release !== undefined && digest !== release.signature.digest && /[0-7]$/.test(release.image.digest);
+  }
+
+  mayBeBlocked(digest: Digest): boolean {
+    return this.hasBlocked && this.isVulnerable(digest);
   }
 
   /** Also deleted ones, but not those of signatures. */

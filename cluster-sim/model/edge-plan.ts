@@ -43,6 +43,8 @@ export type EdgePlan = {
   readonly deltaFaults?: readonly DeltaFault[] | undefined;
   /** Gates all images at the hub. One of its nodes or several have a scanner. */
   readonly gate?: { readonly scanners: readonly NodeId[]; readonly scanMs: number } | undefined;
+  /** When the gate begins to block half of the images, and ends that, in turn. */
+  readonly blockChangesMs?: readonly number[] | undefined;
   readonly steps: readonly EdgeStep[];
 };
 
@@ -79,6 +81,7 @@ export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number
     steps: [...steps, ...rollback].toSorted((left, right) => left.atMs - right.atMs),
     deltaFaults: ["none", ...DELTA_FAULTS.filter(() => prng.chance(0.5))],
     gate: planGate(prng.branch("security"), nodes),
+    blockChangesMs: planBlockChanges(prng.branch("blocks"), safetyMs),
   };
 }
 
@@ -100,4 +103,9 @@ function planQueuedRollback(prng: Prng, steps: readonly EdgeStep[], nodes: reado
 function planGate(prng: Prng, nodes: readonly NodeId[]): EdgePlan["gate"] {
   if (!prng.chance(0.3)) return undefined;
   return { scanners: [...new Set([prng.pick(nodes), prng.pick(nodes)])], scanMs: prng.pick([50, 500, 1_500]) };
+}
+
+function planBlockChanges(prng: Prng, safetyMs: number): readonly number[] {
+  const times = Array.from({ length: prng.integer(0, 3) }, () => prng.integer(0, safetyMs));
+  return times.toSorted((left, right) => left - right);
 }

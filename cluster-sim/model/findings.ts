@@ -50,6 +50,7 @@ export type Invariant =
   | "nothing wanted is deleted"
   | "current is true"
   | "a wait for edges is true"
+  | "edges block as their hub does"
   | "edges converge"
   | "no exported tag goes back"
   | "no export undoes a rollback"

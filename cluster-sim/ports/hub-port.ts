@@ -2,6 +2,7 @@
 
 import type { Node } from "../../nodes/node.ts";
 import type {
+  BlocksQuery,
   DeltaPair,
   DeltaRead,
   MeridianApi,
@@ -171,6 +172,13 @@ export class HubPort implements Upstreams, MeridianApi {
     return await this.#ask({ call: "upstreamsOf" }, signal, async ({ policy }) =>
       policy.current().upstreams.flatMap(({ prefix, url }) => (isRepositoryName(prefix) ? [{ prefix, url }] : [])),
     );
+  }
+
+  async blocks(_: UpstreamRoot, { match }: BlocksQuery, signal: AbortSignal): Promise<AnswerTo<"blocks">> {
+    return await this.#ask({ call: "blocks" }, signal, async ({ blockSummary }) => {
+      const { repositories = [], ...summary } = blockSummary.poll(match, undefined, PULLER);
+      return { ...summary, repositories: new Map(repositories.map(({ name, blocksHash }) => [name, blocksHash])) };
+    });
   }
 
   async report(_: UpstreamRoot, report: EdgeReport, signal: AbortSignal): Promise<AnswerTo<"report">> {

@@ -328,6 +328,7 @@ export class SimUpstreams {
           return [];
         },
         changes: ({ url }, agoMs, signal) => stream(this.at(url).changes(node, agoMs, signal)),
+        blocks: async () => undefined,
         report: async () => undefined,
       },
       rateLimit: (url) => this.at(url).rateLimit,

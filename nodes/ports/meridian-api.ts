@@ -1,3 +1,4 @@
+import type { Block } from "../../shared/api/blocks.ts";
 import type { EdgeReceipt, EdgeReport } from "../../shared/api/edges.ts";
 import type { HubUpstream } from "../../shared/crdt/hub-upstreams.ts";
 import type { ListedVersion } from "../../shared/crdt/listed-version.ts";
@@ -5,7 +6,13 @@ import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../shared/oci/reference.ts";
 import type { UpstreamRoot, UpstreamSource } from "./upstream-source.ts";
 
-export type ListedManifest = { readonly digest: Digest; readonly version: ListedVersion; readonly untagged?: boolean };
+export type ListedManifest = {
+  readonly digest: Digest;
+  readonly version: ListedVersion;
+  readonly untagged?: boolean;
+  readonly blocked?: Block;
+  readonly undecided?: boolean;
+};
 
 /** The tags, manifests and referrers of a repository. */
 export type UpstreamDigests = {
@@ -16,7 +23,19 @@ export type UpstreamDigests = {
   }[];
   readonly manifests?: readonly ListedManifest[] | undefined;
   readonly referrers: readonly { readonly subject: Digest; readonly digest: Digest; readonly artifactType?: string }[];
+  /** Present if `manifests` has the verdicts of the upstream's gate. */
+  readonly blocksHash?: string | undefined;
 };
+
+/** `repositories` has the `blocksHash` of each repository in which a manifest does not pass the upstream's gate. */
+export type UpstreamBlockSummary = {
+  readonly periodMs: number;
+  readonly hash: string;
+  readonly repositories: ReadonlyMap<string, string>;
+};
+
+/** `match` is a glob on repositories. With the `last` answer, the upstream need not repeat it. */
+export type BlocksQuery = { readonly match: string; readonly last: UpstreamBlockSummary | undefined };
 
 /** A change of a tag. A delete has no `to`. */
 export type UpstreamMove = { readonly to: string | undefined; readonly atMs: number; readonly isCurrent: boolean };
@@ -64,6 +83,12 @@ export type MeridianApi = {
   readonly history: (source: UpstreamSource, tag: Tag, signal: AbortSignal) => Promise<readonly UpstreamMove[]>;
   /** The registries that the upstream itself caches; `undefined` if it does not report them. */
   readonly upstreamsOf: (root: UpstreamRoot, signal: AbortSignal) => Promise<readonly HubUpstream[] | undefined>;
+  /** `undefined` if the upstream does not report its blocks. */
+  readonly blocks: (
+    root: UpstreamRoot,
+    query: BlocksQuery,
+    signal: AbortSignal,
+  ) => Promise<UpstreamBlockSummary | undefined>;
   /** Streams changes, starting `agoMs` ago. Ends when the credentials expire. */
   readonly changes: (root: UpstreamRoot, agoMs: number, signal: AbortSignal) => AsyncIterable<UpstreamEvent>;
   /** Sends an edge's report to its hub, a Meridian; `undefined` if the hub accepts no reports. */

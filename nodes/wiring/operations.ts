@@ -24,6 +24,8 @@ import { LocateUpload } from "../registry/blobs/locate-upload.ts";
 import { mountBlob } from "../registry/blobs/mount-blob.ts";
 import { PullBlob } from "../registry/blobs/pull-blob.ts";
 import { pushBlob } from "../registry/blobs/push-blob.ts";
+import { BlockSummary } from "../registry/blocks/block-summary.ts";
+import { RepositoryVerdicts } from "../registry/blocks/repository-verdicts.ts";
 import { Catalog } from "../registry/browse/catalog.ts";
 import { InspectImage } from "../registry/browse/inspect-image.ts";
 import { predictPull } from "../registry/browse/predict-pull.ts";
@@ -152,7 +154,7 @@ function basicOperations(parts: Parts) {
   const rows = metadata.rowSource();
   const held = new LocalBlobSizes({ rows, lost: blobs.lost });
   const { demand } = parts;
-  const pullGate = new PullGate({ gate, residency, reader, accounts, isRescue });
+  const pullGate = new PullGate({ gate, upstreamBlocks: parts.upstreamBlocks, residency, reader, accounts, isRescue });
   const blobReads = { ...runtime, ...storage, ...transfers, held, outcomes: parts.outcomes };
   const pullBlob = new PullBlob({
     ...blobReads,
@@ -411,10 +413,22 @@ function listings(parts: Parts) {
   const policy = policyForReads(parts);
   const datedTags = new TagListCache(metadata.rowSource(), lists);
   const manifestVersions = new ManifestVersions(metadata.rowSource());
+  const { upstreamBlocks, edgeTable } = parts;
+  const verdicts = new RepositoryVerdicts({ ...parts.core, manifestVersions, upstreamBlocks, gate: security.gate });
   return {
     listTags: bind(listTags, { reader, lists, policy, upstreamCache }),
     listTagStates: new ListTagStates({ ...runtime, ...members, reader, lists, pulls }),
-    listDigests: new ListDigests({ ...runtime, reader, lists, datedTags, manifestVersions, policy, upstreamCache }),
+    listDigests: new ListDigests({
+      ...runtime,
+      reader,
+      lists,
+      datedTags,
+      manifestVersions,
+      verdicts,
+      policy,
+      upstreamCache,
+    }),
+    blockSummary: new BlockSummary({ ...parts.core, verdicts, lists, edgeTable }),
     listReferrers: bind(listReferrers, { reader, lists, policy, upstreamCache }),
     listRepositories: bind(listRepositories, { lists }),
     manifestTags: reader,

@@ -105,6 +105,7 @@ import { AddWinsRepair } from "../registry/add-wins/add-wins-repair.ts";
 import { Backups } from "../registry/backup/backups.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { pushBlob } from "../registry/blobs/push-blob.ts";
+import { UpstreamBlocks } from "../registry/blocks/upstream-blocks.ts";
 import { findLosses } from "../registry/cluster/find-losses.ts";
 import { Invitations } from "../registry/cluster/invitations.ts";
 import { AskPeers } from "../registry/consistency/ask-peers.ts";
@@ -477,11 +478,12 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const gc: Collector = new Collector({ ...core, ...blobUsers, audit: lower.audit, config, feed, evictionWindow });
   const cacheDeps = { ...core, fetchBlob, residency, holderCache, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(cacheDeps, policy.current().upstreams);
-  const followDeps = { ...cacheDeps, desiredStateCache: new DesiredStateCache(cacheDeps) };
+  const upstreamBlocks = await UpstreamBlocks.open(core);
+  const followDeps = { ...cacheDeps, upstreamBlocks, desiredStateCache: new DesiredStateCache(cacheDeps) };
   const follow = new Follow({ ...followDeps, arrivals, hubUpstreams, deltaCopies, watchDisk, startCatchUp });
   sync.add(follow);
   const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !isRescue;
-  const upstreamCache = new UpstreamCache({ ...cacheDeps, gate, firstScans });
+  const upstreamCache = new UpstreamCache({ ...cacheDeps, upstreamBlocks, gate, firstScans });
   const { manifests: cachedManifests, evidence } = upstreamCache;
   const exportSources = { feed, transfers, gate, cachedManifests, evidence, startCatchUp };
   sync.add(new Exports({ ...core, ...exportSources, isRescue, exportTargets: ports.exportTargets }));
@@ -499,6 +501,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, outcomes, streamThreshold, pacedBytesMin }),
     copies: new Copies({ ...core, ...censusSources, newNode, repairDelay: placement.repairDelay, self: metadata.self }),
     upstreamCache,
+    upstreamBlocks,
     edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...cacheDeps, arrivals, follow, gc, pulls, watchDisk }) : undefined,
     hubUpstreams,
     follow,

@@ -58,6 +58,9 @@ const STATUS_FIELDS = {
   tags: Type.Optional(Type.String({ maxLength: 255, description: "Its glob on tags. Absent: all." })),
   images: count("Images that the edge stores completely."),
   behind: count("Images that are still to be copied."),
+  blocked: Type.Optional(
+    count("Manifests that it refuses, as the hub does. Absent if it is too old to enforce a block."),
+  ),
   problem: Type.Optional(Type.String({ maxLength: EDGE_PROBLEM_LENGTH_MAX, description: "Its oldest problem." })),
   freeBytes: Type.Optional(count("Free space on its disk.")),
   totalBytes: Type.Optional(count("Size of its disk.")),

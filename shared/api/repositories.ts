@@ -1,4 +1,5 @@
 import { type Static, Type } from "typebox";
+import { BlockSchema } from "./blocks.ts";
 import { defineEndpoints } from "./endpoint.ts";
 import {
   AUTHOR_FIELDS,
@@ -69,9 +70,12 @@ const DigestsSchema = Type.Object({
         digest: Type.String(),
         version: LISTED_VERSION,
         untagged: Type.Optional(flag("It has no tag and no subject, and no index lists it.")),
+        blocked: Type.Optional(BlockSchema),
+        undecided: Type.Optional(flag("The gate has not decided yet, so a follower keeps its last verdict.")),
       }),
     ),
   ),
+  blocksHash: optionalText("Present if `manifests` has the gate's verdicts. It is empty if all of them pass."),
 });
 export type DigestsJson = Static<typeof DigestsSchema>;
 

@@ -28,6 +28,11 @@ export function blockedError(server: string, why: string): UpstreamError {
   return new UpstreamError("denied", `blocked by the security policy of ${server}: ${why}`, undefined, true);
 }
 
+/** Returns the `why` in the message of a `blockedError`. */
+export function whyBlocked(message: string): string {
+  return message.replace(/^.*?: /, "");
+}
+
 /** The upstream's gate holds the image back only until its first scan has finished. */
 export function scanPendingError(server: string): UpstreamError {
   const message = `the security policy of ${server} holds the image back until its first scan has finished`;

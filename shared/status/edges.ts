@@ -10,6 +10,17 @@ export function edgeLabel({ state, isStopped }: Pick<EdgeJson, "state" | "isStop
   return isStopped === true ? "stopped" : state;
 }
 
+/** Returns the names of the edges that would go on serving an image after their hub has blocked it. */
+export function edgesTooOldToBlock(edges: readonly Pick<EdgeJson, "name" | "blocked">[]): readonly string[] {
+  return edges.filter(({ blocked }) => blocked === undefined).map(({ name }) => name);
+}
+
+/** Returns `undefined` if `names`, the result of `edgesTooOldToBlock`, is empty. */
+export function tooOldToBlockText(names: readonly string[]): string | undefined {
+  if (names.length === 0) return undefined;
+  return `${pluralize(names.length, "edge")} cannot enforce a block or a ban until upgraded: ${namesOfEdges(names)}`;
+}
+
 /** Summarises the silent and the failing edges for the cluster's status, which must stay small. */
 export function unhealthyEdgesOf(
   edges: readonly Pick<EdgeJson, "name" | "state">[],

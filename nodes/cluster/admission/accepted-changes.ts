@@ -19,6 +19,7 @@ import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
 import { READMISSIONS } from "../../../shared/crdt/readmissions.ts";
 import { type RegisterKey, registerOf, type Version } from "../../../shared/crdt/register.ts";
+import { UPSTREAM_BLOCKS } from "../../../shared/crdt/upstream-blocks.ts";
 import { VERIFIED_BLOBS } from "../../../shared/crdt/upstream-verification.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -44,6 +45,7 @@ const IGNORED_COLLECTIONS = new Set(
     LOST_TAGS,
     READMISSIONS,
     WANTED_IMAGES,
+    UPSTREAM_BLOCKS,
     VERIFIED_BLOBS,
     USED_PLATFORMS,
     DEFERRED_IMAGES,

@@ -23,11 +23,13 @@ import {
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
 import type {
+  BlocksQuery,
   DeltaPair,
   DeltaRead,
   DeltaStatus,
   TombstoneAnswer,
   TombstoneQuery,
+  UpstreamBlockSummary,
   UpstreamDigests,
   UpstreamEvent,
   UpstreamMove,
@@ -170,6 +172,10 @@ export class UpstreamAccess {
   async upstreamsOf(rule: UpstreamRule, signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
     this.counters.noteRequest(rule);
     return await (await this.#deps.upstreams?.load())?.meridianApi.upstreamsOf(rootOf(rule), signal);
+  }
+
+  async blocks(rule: UpstreamRule, query: BlocksQuery, signal: AbortSignal): Promise<UpstreamBlockSummary | undefined> {
+    return await (await this.#deps.upstreams?.load())?.meridianApi.blocks(rootOf(rule), query, signal);
   }
 
   async *changes(rule: UpstreamRule, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {

@@ -1,3 +1,4 @@
+import { BLOCKS_API } from "../../../shared/api/blocks.ts";
 import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import { isImport } from "../../../shared/crdt/imports.ts";
 import { isListedVersion } from "../../../shared/crdt/listed-version.ts";
@@ -63,6 +64,11 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
         );
       });
     },
+  }),
+  apiRoute(BLOCKS_API.summary, {
+    access: "catalog",
+    summary: "The repositories with images that the gate blocks, for a registry that follows them",
+    handle: ({ query, caller }, { operations }) => operations.blockSummary.poll(query.match, query.known, caller),
   }),
   apiRoute(REPOSITORIES_API.tombstone, {
     access: "pull",

@@ -2,10 +2,13 @@ import type { AccessKind } from "../../../shared/api/access.ts";
 import type { Permission } from "../../../shared/auth/caller.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { expectFollowed } from "../../../shared/policy/sections/upstreams.ts";
 import type { Principal } from "./principal.ts";
 import { invalidToken, UnauthorizedError } from "./unauthorized-error.ts";
 
 type Access = AccessKind | Permission;
+
+const READS: ReadonlySet<Access> = new Set(["pull", "list", "view"]);
 
 const PERMISSION_NAMES: Partial<Record<Access, Permission>> = { team: "admin", "view-team": "view", list: "pull" };
 
@@ -21,6 +24,7 @@ export function authorize(caller: Principal, access: Access, repo: string | unde
     if (access === "observe") throw noGrantError(caller);
     throw new RegistryError("DENIED", undefined, { message: `${caller.name} ${denialReason(access, repo)}` });
   }
+  if (repo !== undefined && READS.has(access)) expectFollowed(caller.hiddenAs(repo));
   if (caller.hasScope(access, repo)) return;
   throw new UnauthorizedError("the token was issued for another scope", "insufficient_scope");
 }

@@ -1,6 +1,9 @@
 import type { AccessKind } from "../../../shared/api/access.ts";
 import { ANONYMOUS, type Caller, type Permission } from "../../../shared/auth/caller.ts";
 import { prefixesOf } from "../../../shared/glob/glob.ts";
+import { isRepositoryName } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { isHub, isUnfollowed, type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { LoginWrite } from "../../cluster/accounts/person-logins.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -31,7 +34,11 @@ export const ANONYMOUS_LOGIN: Login = { name: ANONYMOUS, credentialId: "", expir
 
 const NEVER_VALID = Number.NEGATIVE_INFINITY;
 
-export type PrincipalDeps = { readonly accounts: Accounts; readonly clock: Clock };
+export type PrincipalDeps = {
+  readonly accounts: Accounts;
+  readonly clock: Clock;
+  readonly policy: Pick<PolicyView, "current">;
+};
 
 /** An HTTP caller. Permissions are looked up on each use, so a revocation applies to issued tokens at once. */
 export class Principal implements Caller {
@@ -80,11 +87,23 @@ export class Principal implements Caller {
   }
 
   may(permission: Permission, repo: string): boolean {
-    return this.hasScope(permission, repo) && this.hasPermission(permission, repo);
+    return this.hasScope(permission, repo) && this.hasPermission(permission, repo) && this.hiddenAs(repo) === undefined;
   }
 
   mayList(repo: string): boolean {
-    return this.hasScope("catalog", undefined) && this.hasListPermission(repo);
+    return this.hasScope("catalog", undefined) && this.hasListPermission(repo) && this.hiddenAs(repo) === undefined;
+  }
+
+  /**
+   * An edge hides the repositories outside its `match`, except from an account that may delete them. It keeps them, so
+   * that a mistake in `match` costs no download.
+   */
+  hiddenAs(repo: string): UpstreamRepository | undefined {
+    const { policy, accounts } = this.#deps;
+    const { upstreams } = policy.current();
+    const from = upstreams.some(isHub) && isRepositoryName(repo) ? upstreamOf(upstreams, repo) : undefined;
+    if (!isUnfollowed(from)) return undefined;
+    return accounts.phase === "ready" && this.hasPermission("delete", repo) ? undefined : from;
   }
 
   listPrefixes(): readonly string[] {

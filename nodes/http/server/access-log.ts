@@ -1,3 +1,4 @@
+import { BLOCKS_API } from "../../../shared/api/blocks.ts";
 import { EDGES_API } from "../../../shared/api/edges.ts";
 import { pathOf } from "../../../shared/api/endpoint.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
@@ -27,7 +28,7 @@ export type RequestOutcome = {
 /** nginx's log-only status for a client that disconnected before the response. */
 export const CLIENT_GONE = 499;
 
-const EDGE_REPORT_PATH = pathOf(EDGES_API.report);
+const HEARTBEAT_PATHS = new Set([pathOf(EDGES_API.report), pathOf(BLOCKS_API.summary)]);
 const LOGGED_PATH_LENGTH_MAX = 512;
 const LOGGED_AGENT_LENGTH_MAX = 256;
 const NO_ROUTE = "none";
@@ -52,8 +53,8 @@ export class AccessLog {
     telemetry.observe("meridian_http_request_duration_seconds", { method, route }, durationMs / 1000);
     if (receivedBytes > 0) telemetry.count("meridian_http_received_bytes_total", { route }, receivedBytes);
     if (sentBytes > 0) telemetry.count("meridian_http_sent_bytes_total", { route }, sentBytes);
-    const isHeartbeat = route === EDGE_REPORT_PATH && status === 200;
-    // Health checks, scrapes and the reports of edges come every few seconds, so they are only logged at `debug`.
+    const isHeartbeat = HEARTBEAT_PATHS.has(route) && status === 200;
+    // Health checks, scrapes and the reports and polls of edges come every few seconds, so they are only logged at `debug`.
     const level = this.#listener === "ops" || PROBE_PATHS.has(route) || isHeartbeat ? "debug" : "info";
     telemetry.log(level, "request", () => fieldsOf(exchange, outcome, route));
   }

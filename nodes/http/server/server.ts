@@ -135,6 +135,7 @@ async function createAuthentication({ sso, ...deps }: HttpDeps): Promise<Pick<Ha
   const authenticator = new Authenticator({
     ...deps,
     accounts,
+    policy: deps.operations.policy,
     outcomes: deps.operations.outcomes,
     cluster: deps.self.cluster,
   });

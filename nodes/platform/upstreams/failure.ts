@@ -17,6 +17,8 @@ const GATE_REASONS = new Map<unknown, string>([
   ["unscanned", "the image has not been scanned"],
   ["unsupported", "the scan of the image is incomplete"],
   ["unsigned", "the image lacks a signature that it accepts"],
+  ["banned", "the image is banned"],
+  ["upstream", "its own upstream blocks the image"],
 ]);
 
 /**

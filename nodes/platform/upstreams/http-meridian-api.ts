@@ -1,6 +1,7 @@
 /** Client for the management API of an upstream Meridian, used to follow it. Pull permission is enough. */
 
 import { createParser } from "eventsource-parser";
+import type { Block } from "../../../shared/api/blocks.ts";
 import { parseEdgeReceipt } from "../../../shared/api/edge-records.ts";
 import { EDGE_REPORT_BYTES_MAX, EDGES_API, type EdgeReceipt, type EdgeReport } from "../../../shared/api/edges.ts";
 import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
@@ -10,9 +11,11 @@ import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import { isListedVersion } from "../../../shared/crdt/listed-version.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
+import { safeText } from "../../../shared/format.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type Tag } from "../../../shared/oci/reference.ts";
 import type {
+  BlocksQuery,
   DeltaPair,
   DeltaRead,
   DeltaStatus,
@@ -20,6 +23,7 @@ import type {
   MeridianApi,
   TombstoneAnswer,
   TombstoneQuery,
+  UpstreamBlockSummary,
   UpstreamChange,
   UpstreamDigests,
   UpstreamEvent,
@@ -34,6 +38,7 @@ import { stripProject } from "./list-pages.ts";
 import type { UpstreamSession } from "./session.ts";
 
 const EVENT_LENGTH_MAX = 1024 * 1024;
+const BLOCK_LENGTH_MAX = 1_000;
 const EVENT_VALUES_MAX = 10_000;
 /** Proxies commonly refuse a request line above 8 kB. */
 const KNOWN_VERSION_LENGTH_MAX = 6_000;
@@ -57,9 +62,12 @@ export class HttpMeridianApi implements MeridianApi {
     const referrers: NonNullable<UpstreamDigests["referrers"]>[number][] = [];
     const manifests: ListedManifest[] = [];
     const body = await this.#read(source, `/repositories/${source.remote}/digests?versions=true`, signal, {
-      manifests: ({ digest, version, untagged }) => {
+      manifests: ({ digest, version, untagged, blocked, undecided }) => {
         if (isDigestText(digest) && isListedVersion(version)) {
-          manifests.push({ digest, version, untagged: untagged === true });
+          const verdict = isJsonObject(blocked)
+            ? { blocked: parseBlock(blocked) }
+            : undecided === true && { undecided };
+          manifests.push({ digest, version, untagged: untagged === true, ...verdict });
         }
       },
       tags: (entry) => tags.push(...parseTagEntry(entry)),
@@ -68,7 +76,28 @@ export class HttpMeridianApi implements MeridianApi {
         if (isDigestText(subject) && isDigestText(digest)) referrers.push({ subject, digest, ...type });
       },
     });
-    return body && { tags, referrers, manifests };
+    const blocksHash = body?.["blocksHash"];
+    return body && { tags, referrers, manifests, ...(typeof blocksHash === "string" && { blocksHash }) };
+  }
+
+  async blocks(
+    root: UpstreamRoot,
+    { match, last }: BlocksQuery,
+    signal: AbortSignal,
+  ): Promise<UpstreamBlockSummary | undefined> {
+    const query = new URLSearchParams({ match: root.project === "" ? match : `${root.project}/**` });
+    if (last !== undefined) query.set("known", last.hash);
+    const repositories = new Map<string, string>();
+    const readEntry = ({ name, blocksHash }: JsonObject): void => {
+      const remote = typeof name === "string" ? stripProject(root.project, name) : undefined;
+      if (remote !== undefined && typeof blocksHash === "string") repositories.set(remote, blocksHash);
+    };
+    const path = `${API_PREFIX}/blocks?${query.toString()}`;
+    const sending = this.#send(root, path, { method: "GET", scopes: ["registry:catalog:*"] }, signal);
+    const reading = sending.then(async (exchange) => await readJson(exchange, { repositories: readEntry }, "optional"));
+    const { periodMs, hash } = (await withUpstreamErrors(root, reading)) ?? {};
+    if (typeof periodMs !== "number" || typeof hash !== "string") return undefined;
+    return { periodMs, hash, repositories: hash === last?.hash ? last.repositories : repositories };
   }
 
   async tombstone(
@@ -205,7 +234,11 @@ export class HttpMeridianApi implements MeridianApi {
  * Streams the response's array entries to the readers in `lists`, and returns its other fields; `undefined` on 404, or if
  * a proxy forwards only /v2.
  */
-async function readJson({ request, response }: Exchange, lists: ListReaders): Promise<JsonObject | undefined> {
+async function readJson(
+  { request, response }: Exchange,
+  lists: ListReaders,
+  presence: "required" | "optional" = "required",
+): Promise<JsonObject | undefined> {
   if (response.status === 404 || (response.status < 429 && !isFromMeridian(response))) {
     response.discard();
     return undefined;
@@ -217,13 +250,23 @@ async function readJson({ request, response }: Exchange, lists: ListReaders): Pr
   const json = await readLists(response, new Map(readers));
   if (json === undefined) throw new UpstreamError("invalid", "its response is not a JSON object");
   const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]));
-  if (absent !== undefined) throw new UpstreamError("invalid", `its answer lists no ${absent}`);
+  if (absent !== undefined && presence === "required") {
+    throw new UpstreamError("invalid", `its answer lists no ${absent}`);
+  }
   return json;
 }
 
 function parseTagEntry({ tag, digest, version }: JsonObject): UpstreamDigests["tags"] {
   if (typeof tag !== "string" || !isTag(tag) || !isDigestText(digest)) return [];
   return [isListedVersion(version) ? { tag, digest, version } : { tag, digest }];
+}
+
+/** Both fields go to clients. A block stays one even if they cannot be read. */
+function parseBlock({ reason, why }: JsonObject): Block {
+  return {
+    reason: typeof reason === "string" && /^[a-z-]{1,32}$/.test(reason) ? reason : "upstream",
+    why: typeof why === "string" ? safeText(why).slice(0, BLOCK_LENGTH_MAX) : "it has given no reason",
+  };
 }
 
 function parseMove({ to, at, outcome }: JsonObject): UpstreamMove {

@@ -48,7 +48,10 @@ type Deps = UnreportedPullsDeps &
   Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
     readonly hub: UpstreamRule;
     readonly upstreams: Lazy<Upstreams>;
-    readonly follow: Pick<Follow, "storedCount" | "servableDigest" | "onChanged" | "reports" | "compareAll">;
+    readonly follow: Pick<
+      Follow,
+      "storedCount" | "blockedCount" | "servableDigest" | "onChanged" | "reports" | "compareAll"
+    >;
     readonly deltaCopies: Pick<DeltaCopies, "tally"> | undefined;
     readonly metadata: Metadata;
     readonly watchDisk: Pick<WatchDisk, "space">;
@@ -96,7 +99,12 @@ export class EdgeReporter {
     const { pulls, confirm } = await this.#pulls.next();
     const answers = await this.#answers();
     const status = this.#status();
-    const summary = JSON.stringify([status.state, status.state === "current" && status.images, answers]);
+    const summary = JSON.stringify([
+      status.state,
+      status.state === "current" && status.images,
+      status.blocked,
+      answers,
+    ]);
     if (clock.monotonicMs() < this.#dueMs && summary === this.#summary) return;
     this.#summary = summary;
 
@@ -196,6 +204,7 @@ export class EdgeReporter {
       ...(rule?.tags && { tags: rule.tags.pattern }),
       images: follow.storedCount(),
       behind: progress?.behind ?? 0,
+      blocked: follow.blockedCount(),
       ...(problem && {
         problem: [problem.repository ?? [], problem.message].flat().join(": ").slice(0, EDGE_PROBLEM_LENGTH_MAX),
       }),

@@ -32,6 +32,7 @@ import { Follower, type FollowerDeps } from "./follower.ts";
 import { manifestsIfComplete } from "./image-parts.ts";
 import { type ListenDeps, listen } from "./listen.ts";
 import { describeRule } from "./listing.ts";
+import { pollBlocks } from "./poll-blocks.ts";
 import type { RepositoryFollower } from "./repository-follower.ts";
 
 const CATCH_UP_POLL_MS = 250;
@@ -111,6 +112,14 @@ export class Follow implements SyncWork {
       .filter(({ isHeld }) => isHeld).length;
   }
 
+  /** Counts the stored manifests that the upstream has blocked. */
+  blockedCount(): number {
+    return this.#repositories().reduce(
+      (sum, { from }) => sum + this.#deps.upstreamBlocks.digestsIn(from.repo).length,
+      0,
+    );
+  }
+
   /** Returns the digest that this edge can serve for `reference` without its hub, after checking the layer files. */
   async servableDigest(repo: RepositoryName, reference: string): Promise<Digest | undefined> {
     const [repository] = this.#followersOfRepo(repo);
@@ -120,6 +129,7 @@ export class Follow implements SyncWork {
     // A platform manifest or a superseded image can be stored without being in the wanted set.
     const digest = wanted?.digest ?? reference;
     if (repository?.images === undefined || wanted?.isHeld === false || !isDigest(digest)) return undefined;
+    if (this.#deps.upstreamBlocks.of(repo, digest) !== undefined) return undefined;
     const image = { digest, platforms: repository.from.rule.follow[0]?.platforms };
     const manifests = await manifestsIfComplete(this.#deps, repository.from, image, "files");
     if (manifests === undefined && wanted !== undefined) repository.noteDeleted(digest);
@@ -240,6 +250,7 @@ export class Follow implements SyncWork {
       this.#running.set(key, { followers, stop });
       for (const follower of followers) follower.start();
       this.#deps.workers.begin(async () => await listen(this.#deps, upstream, followers, signal));
+      this.#deps.workers.begin(async () => await pollBlocks(this.#deps, upstream, followers, signal));
     }
   }
 

@@ -73,7 +73,7 @@ export async function listen(
 }
 
 /** Waits until a response identifies the upstream as Meridian. Returns false when `signal` aborts. */
-async function awaitMeridian(deps: ListenDeps, upstream: UpstreamRule, signal: AbortSignal): Promise<boolean> {
+export async function awaitMeridian(deps: ListenDeps, upstream: UpstreamRule, signal: AbortSignal): Promise<boolean> {
   for (let polls = 1; !signal.aborted; polls += 1) {
     if (deps.upstreamAccess.isMeridian(upstream)) return true;
     await pause(deps.timers, backoffMs(DETECT_BACKOFF, polls), signal);

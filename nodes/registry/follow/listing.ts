@@ -1,5 +1,6 @@
 /** Lists the repositories that match a follow rule, and their upstream and local tags. */
 
+import type { Refusal } from "../../../shared/api/blocks.ts";
 import type { SyncRule } from "../../../shared/api/sync.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
@@ -39,6 +40,8 @@ export type Listing = {
   /** The ID of the last write of each tag and manifest; `undefined` unless the upstream is Meridian, and its API can be reached. */
   readonly versions: ReadonlyMap<Tag | Digest, ListedVersion | undefined> | undefined;
   readonly untagged: readonly Digest[];
+  /** The manifests that do not pass the upstream's gate. Absent if it does not say. */
+  readonly gate?: { readonly hash: string; readonly refusals: ReadonlyMap<Digest, Refusal> };
   /** Local tags, read before the upstream's list, so that a tag added meanwhile is not pruned. */
   readonly localTags: readonly Tag[];
 };
@@ -137,17 +140,20 @@ export async function listTags(deps: ListingDeps, from: FollowedRepository, sign
 
 async function versionsIn(
   { timers }: ListingDeps,
-  { tags, manifests }: UpstreamDigests,
-): Promise<Pick<Listing, "versions" | "untagged">> {
+  { tags, manifests, blocksHash }: UpstreamDigests,
+): Promise<Pick<Listing, "versions" | "untagged" | "gate">> {
   const untagged: Digest[] = [];
   if (manifests === undefined) return { versions: undefined, untagged };
   const versions = new Map<Tag | Digest, ListedVersion | undefined>();
   await forEachYielding(timers, tags, ({ tag, version }) => versions.set(tag, version));
+  const refusals = new Map<Digest, Refusal>();
   await forEachYielding(timers, manifests, (one) => {
     versions.set(one.digest, one.version);
     if (one.untagged === true) untagged.push(one.digest);
+    const refusal = one.undecided === true ? "undecided" : one.blocked;
+    if (refusal !== undefined) refusals.set(one.digest, refusal);
   });
-  return { versions, untagged };
+  return { versions, untagged, ...(blocksHash !== undefined && { gate: { hash: blocksHash, refusals } }) };
 }
 
 /** Resolves a reference at the upstream with a HEAD request, which does not count against pull rate limits. */

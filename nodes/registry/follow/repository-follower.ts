@@ -3,6 +3,7 @@
  * without awaiting them, so that the next comparison can cancel them. `follower-state.ts` decides when to prune.
  */
 
+import { NO_BLOCKS } from "../../../shared/api/blocks.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
@@ -23,6 +24,7 @@ import {
   type Images,
   mustDelayPrune,
 } from "./follower-state.ts";
+import { type ListedBlocksDeps, recordListedBlocks } from "./listed-blocks.ts";
 import { type FollowedRepository, type Listing, listTags } from "./listing.ts";
 import { recordLost } from "./lost-tags.ts";
 import type { Problem } from "./problems.ts";
@@ -40,7 +42,7 @@ const DELETE_EVENTS_MAX = 10_000;
 type ToPrune = PruneScope & { readonly absent: UnlistedTags };
 
 export type RuleContext = Omit<ImageContext, "onJobEnded"> & {
-  readonly deps: PruneDeps & DesiredStatesDeps;
+  readonly deps: PruneDeps & DesiredStatesDeps & ListedBlocksDeps;
   readonly rule: FollowRule;
   readonly counts: { pruned: number };
   readonly signal: AbortSignal;
@@ -123,6 +125,11 @@ export class RepositoryFollower {
     this.compareIn(DEBOUNCE_MS);
   }
 
+  /** Compares unless the last listing had these verdicts. A failed comparison is retried anyway. */
+  noteBlocksHash(hash: string): void {
+    if (this.isReconciled && hash !== (this.#listing?.gate?.hash ?? NO_BLOCKS)) this.compareIn(0);
+  }
+
   onMissedEvents(): void {
     this.#existingUpstream.clear();
   }
@@ -183,6 +190,7 @@ export class RepositoryFollower {
     if (occasion === "forced" || !isListening()) this.#existingUpstream.clear();
     const scope = { from, rule, signal, listing: await listTags(deps, from, signal) };
     this.#listing = scope.listing;
+    await recordListedBlocks(deps, from, scope.listing);
     const comparison = new Comparison(deps, scope);
     const wanted = await comparison.wantedImages(this.images ?? new Map(), isPeriodic);
     const absent = rule.prunes ? await absentTags(deps, scope, this.images === undefined) : undefined;

@@ -2,6 +2,7 @@ import type { DigestsJson } from "../../../shared/api/repositories.ts";
 import { dotsOf, hasSeen, type ListedVersion, listedVersionOf } from "../../../shared/crdt/listed-version.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -16,14 +17,18 @@ import type { Lists } from "../../storage/reader/lists.ts";
 import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { TagListCache, TimestampedTag } from "../../storage/reader/tag-list-cache.ts";
+import type { RepositoryVerdicts, Verdicts } from "../blocks/repository-verdicts.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
 
 /** Maximum wait for revalidation. It then continues, and the follower gets the result by event or its next poll. */
 const REVALIDATE_WAIT_MS = 2_000;
+/** Maximum wait for the gate, which must not delay a release. The follower's next poll of the blocks has the rest. */
+const VERDICTS_WAIT_MS = 250;
 
 export type Digests = Pick<DigestsJson, "referrers"> & {
   readonly tags: readonly TimestampedTag[];
   readonly manifests?: ListedManifest[];
+  readonly blocksHash?: string | undefined;
 };
 
 type ListDigestsDeps = {
@@ -31,6 +36,7 @@ type ListDigestsDeps = {
   readonly lists: Lists;
   readonly datedTags: TagListCache;
   readonly manifestVersions: ManifestVersions;
+  readonly verdicts: Pick<RepositoryVerdicts, "of">;
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamCache: Pick<UpstreamCache, "manifests">;
   readonly workers: Pick<Workers, "begin" | "signal">;
@@ -56,6 +62,7 @@ export class ListDigests {
   /** Like `run`, with all manifests. They are read first, so that a push in between does not look untagged. */
   async withVersions(repo: RepositoryName): Promise<Required<Digests>> {
     const { lists, datedTags, manifestVersions, timers } = this.#deps;
+    const verdicts = await this.#deps.verdicts.of(repo, VERDICTS_WAIT_MS);
     const all = await manifestVersions.of(repo);
     const [tags, referrers] = [await datedTags.of(repo), await lists.allReferrers(repo)];
     const referenced = new Set<string>();
@@ -65,10 +72,13 @@ export class ListDigests {
       for (const entry of entries) referenced.add(entry);
     });
     const manifests: ListedManifest[] = [];
-    await forEachYielding(timers, all, ({ digest, version }) =>
-      manifests.push(referenced.has(digest) ? { digest, version } : { digest, version, untagged: true }),
-    );
-    return { tags, referrers, manifests };
+    const examined = new Set<string>();
+    await forEachYielding(timers, verdicts?.examined ?? [], ({ digest }) => examined.add(digest));
+    await forEachYielding(timers, all, ({ digest, version }) => {
+      const verdict = verdicts && (examined.has(digest) ? verdictOf(verdicts, digest) : { undecided: true });
+      manifests.push({ digest, version, ...(!referenced.has(digest) && { untagged: true }), ...verdict });
+    });
+    return { tags, referrers, manifests, blocksHash: verdicts?.hash };
   }
 
   /**
@@ -118,4 +128,10 @@ export class ListDigests {
     });
     await ended.nextWithin(timers, REVALIDATE_WAIT_MS, workers.signal);
   }
+}
+
+function verdictOf({ refusals }: Verdicts, digest: Digest): Pick<ListedManifest, "blocked" | "undecided"> {
+  const refusal = refusals.get(digest);
+  if (refusal === undefined) return {};
+  return refusal === "undecided" ? { undecided: true } : { blocked: refusal };
 }

@@ -65,6 +65,7 @@ export type PullManifestDeps = {
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamCache: {
     readonly manifests: Pick<UpstreamCache["manifests"], "ensure" | "freshnessOf" | "noteRead">;
+    readonly blocks: Pick<UpstreamCache["blocks"], "recheck">;
     readonly evidence: Pick<UpstreamCache["evidence"], "gather">;
   };
   readonly upstreamAccess: Pick<UpstreamAccess, "noteManifest">;
@@ -184,6 +185,7 @@ export class PullManifest {
       throw await this.#notFoundError(repo, reference, `the upstream ${upstreamName(rule)} ${why}`);
     }
 
+    await upstreamCache.blocks.recheck(from, found.digest);
     const isRecorded = await upstreamCache.manifests.noteRead(from, found.digest, isHead);
     const signatureError = await upstreamCache.evidence.gather(from, found.digest, result === "miss", deadline);
     if (isRecorded) this.#evidenceAwaited.add(found);

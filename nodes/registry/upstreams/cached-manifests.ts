@@ -23,6 +23,7 @@ import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { isDeferred } from "../../storage/images/platform-use.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
+import type { CachedBlocks } from "../blocks/cached-blocks.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
 import { locationOfTag, recordLookups, wasAbsent } from "./absent-attachments.ts";
@@ -85,8 +86,10 @@ export type CachedManifestsDeps = StoreDeps &
     readonly residency: Pick<Residency, "expectAllowed">;
   };
 
+type Deps = CachedManifestsDeps & { readonly blocks: Pick<CachedBlocks, "noteFailure"> };
+
 export class CachedManifests {
-  readonly #deps: CachedManifestsDeps;
+  readonly #deps: Deps;
   readonly #moves: TagMoves;
   readonly #calls: SharedCalls<FetchResult>;
   readonly #revalidations = new LRUCache<string, CachedOutcome>({ maxSize: CHECKS_MAX, sizeCalculation: () => 1 });
@@ -95,7 +98,7 @@ export class CachedManifests {
   /** For each tag, the last new image that pulls have waited for. */
   readonly #awaited = new LRUCache<string, Digest>({ maxSize: MISSES_MAX, sizeCalculation: () => 1 });
 
-  constructor(deps: CachedManifestsDeps) {
+  constructor(deps: Deps) {
     this.#deps = deps;
     this.#moves = new TagMoves(deps);
     this.#calls = new SharedCalls(deps);
@@ -175,6 +178,9 @@ export class CachedManifests {
           if (this.#awaited.get(key) !== next) keepWaiting();
           this.#awaited.set(key, next);
         },
+      }).catch(async (cause: unknown) => {
+        await this.#deps.blocks.noteFailure(from, localDigest, cause);
+        throw cause;
       });
     return this.#calls.join(from, tag, check, (outcome) => this.#noteCheck(from, tag, outcome));
   }

@@ -78,9 +78,14 @@ export function isHub({ prefix }: Pick<UpstreamRule, "prefix">): boolean {
   return prefix === "";
 }
 
+/** Whether the repository is outside the `match` of this edge. */
+export function isUnfollowed(from: UpstreamRepository | undefined): boolean {
+  return from !== undefined && isHub(from.rule) && !from.rule.allow.matches(from.remote);
+}
+
 /** An edge serves only what it follows, because the rest would no longer be updated or pruned. @throws {RegistryError} */
 export function expectFollowed(from: UpstreamRepository | undefined): void {
-  if (from === undefined || !isHub(from.rule) || from.rule.allow.matches(from.remote)) return;
+  if (from === undefined || !isUnfollowed(from)) return;
   const message = `this edge follows only ${from.rule.allow.pattern} of its hub`;
   throw new RegistryError("DENIED", { repository: from.repo }, { message });
 }

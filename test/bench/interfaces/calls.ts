@@ -64,6 +64,7 @@ const READS = calls(
   "GET region-loss?region=eu&images=bench/app1",
   { text: "GET drills/{id}", before: ["POST drills"], after: ["POST drills/{id}/end"] },
   "GET edges",
+  "GET blocks?match=**",
   "GET gc",
   linear("GET gc/plan"),
   linear("GET gc/why?digest={layer}"),

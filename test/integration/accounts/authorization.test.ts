@@ -59,7 +59,7 @@ const TABLE: readonly (readonly [RegExp, Allowed])[] = [
   [/ \/(sso\/callback|api\/v1\/sso(\/.+)?)$/, () => EVERYBODY],
   [/ \/v2\/(_catalog|_oci\/ext\/discover|)$/, () => [...ACCOUNTS, "anonymous"]],
   [
-    /^GET \/api\/v1\/(whoami|freshness|search|catalog|traffic|repositories|conflicts|vulnerabilities|events)$/,
+    /^GET \/api\/v1\/(whoami|freshness|search|catalog|traffic|repositories|conflicts|vulnerabilities|events|blocks)$/,
     () => [...ACCOUNTS, "anonymous"],
   ],
   [/\/blobs\/uploads\/|^PUT \/v2\/|<tag>\/rollback(-plan)?$|\/undelete$|\/scan\/again$/, inTeam("pusher")],

@@ -36,7 +36,7 @@ async function statusOf(address: string, path: string, method = "GET"): Promise<
 
 async function expectBlocked(url: string, hub: string): Promise<void> {
   const response = await fetch(`http://${url}`);
-  const message = `blocked by the security policy of ${hub}: the image lacks a signature that it accepts`;
+  const message: unknown = expect.stringMatching(`^blocked by the security policy of ${hub}: the image .* signature`);
   expect([response.status, await response.json()], url).toMatchObject([403, { errors: [{ code: "DENIED", message }] }]);
 }
 
@@ -133,10 +133,11 @@ test("so it does for the layers, which are all that a hub without accounts block
     JSON.parse((await meridian(`sync status --format json --server ${edge.registry}`)).out);
 
   await expect.poll(status).toMatchObject({ rules: [{ problems: [{ reference: "v1", kind: "blocked" }] }] });
-  expect(await statusOf(edge.registry, `/v2/${REPO}/manifests/v1`)).toBe(200);
   for (let pull = 0; pull < 2; pull += 1) {
     await expectBlocked(`${edge.registry}/v2/${REPO}/blobs/${only.digest}`, hub.registry);
   }
+  await meridian(`sync run --server ${edge.registry}`);
+  expect(await statusOf(edge.registry, `/v2/${REPO}/manifests/v1`)).toBe(403);
 });
 
 test("an edge takes `ns` as its hub does, also after a restart without the hub", async () => {
@@ -273,6 +274,35 @@ test("an edge maps `ns` to an upstream that the hub added after the last round, 
   expect.soft(await statusOf(edge.registry, `/v2/${REPO}/manifests/v1?ns=up.test`)).toBe(404);
   const { out } = await meridian(`config client podman --registry up.test --server ${edge.registry}`);
   expect(out.match(/(?<=location = ")[^"]+/g)).toEqual([edge, edge, hub].map(({ registry }) => `${registry}/up.test`));
+});
+
+test("an edge refuses what its hub blocks with the hub's reason, and hides what is outside a narrower match", async () => {
+  await using hub = await startConfiguredNode({ data: newData() });
+  await pushImage(hub.client, "v1");
+  const [data, url] = [newData(), `http://${hub.registry}`];
+  await using edge = await startConfiguredNode({ data, follow: { url } });
+  const manifest = `/v2/${REPO}/manifests/v1`;
+  const pullUnder = async (policy: string): Promise<string> => {
+    await meridian(`policy apply - --yes --server ${hub.registry}`, policy);
+    await meridian(`sync run --server ${edge.registry}`);
+    return (await edge.client.get(manifest)).body.toString();
+  };
+  expect(await pullUnder("quotas: []")).toContain("layers");
+
+  expect(await pullUnder('security: [{ match: "**", unscanned: block }]')).toContain("has not been scanned yet");
+  const summary = await hub.client.get("/api/v1/blocks?match=**");
+  expect(summary.body.toString()).toContain(REPO);
+  expect(await pullUnder("security: []")).toContain("layers");
+
+  await edge.stop();
+  await using narrowed = await startConfiguredNode({ data, follow: { url, match: "other/**" } });
+  for (const path of ["/v2/_catalog", "/api/v1/repositories"]) {
+    expect((await narrowed.client.get(path)).body.toString(), path).not.toContain(REPO);
+  }
+  for (const path of [manifest, `/api/v1/repositories/${REPO}/tags`, `/api/v1/image?image=${REPO}:v1`]) {
+    const headers = { "Meridian-Purpose": "inspect" };
+    expect(await (await fetch(`http://${narrowed.registry}${path}`, { headers })).text()).toContain("follows only");
+  }
 });
 
 test("an edge without accounts takes a backup, a release or a claim only from its own machine", async () => {

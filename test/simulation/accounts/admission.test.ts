@@ -8,6 +8,7 @@ import { DOMAIN_NAME, DOMAINS, NO_DOMAIN } from "../../../shared/auth/trust-doma
 import { documentKey } from "../../../shared/crdt/document.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { DEFAULT_POLICY } from "../../../shared/policy/policy.ts";
 import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import {
   AUTH,
@@ -208,7 +209,10 @@ test("the retired password at a wiped node gives nothing, even after its pushes 
     credentialId: credentialsOf(node, "admin")[0]?.id ?? "",
     expiresMs: Number.POSITIVE_INFINITY,
   };
-  const loggedIn = new Principal({ accounts: accountsOf(node), clock: node.clock }, login);
+  const loggedIn = new Principal(
+    { accounts: accountsOf(node), clock: node.clock, policy: { current: () => DEFAULT_POLICY } },
+    login,
+  );
   expect(loggedIn.isClusterAdmin()).toBe(true);
 
   await meet();

@@ -50,6 +50,16 @@ export const EDGE_BUGS = [
     seed: 63,
   },
   {
+    name: "serve the layers of an image that the hub has blocked",
+    file: "nodes/registry/blocks/upstream-blocks.ts",
+    within: "expectBlob",
+    correct: "|| digest === EMPTY_JSON",
+    wrong: "|| true",
+    breaks: "edges block as their hub does",
+    scenario,
+    seed: 5,
+  },
+  {
     name: "leave out images that are pinned by digest",
     file: `${FOLLOW}/comparison.ts`,
     within: "#followsUntagged",

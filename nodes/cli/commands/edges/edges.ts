@@ -1,8 +1,8 @@
 import { Argument } from "commander";
 import { EDGES_API, type EdgeJson, type EdgesJson } from "../../../../shared/api/edges.ts";
-import { formatSize } from "../../../../shared/format.ts";
+import { formatSize, pluralize } from "../../../../shared/format.ts";
 import { deltaMissesText } from "../../../../shared/status/delta-text.ts";
-import { edgeLabel } from "../../../../shared/status/edges.ts";
+import { edgeLabel, edgesTooOldToBlock, tooOldToBlockText } from "../../../../shared/status/edges.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
 import { usageError } from "../../terminal/cli-error.ts";
@@ -51,13 +51,17 @@ function edgesText({ edges, unanswered }: EdgesJson): string {
       : edgesTable(edges);
   const alerts = [
     ...(unanswered.length === 0 ? [] : [`${unanswered.join(", ")} did not answer, and may have newer reports`]),
+    ...[tooOldToBlockText(edgesTooOldToBlock(edges)) ?? []].flat(),
     ...edges.flatMap(({ name, problem }) => (problem === undefined ? [] : [`${name}: ${problem}`])),
   ];
   const misses = edges.flatMap(({ name, deltas }) => {
     const text = deltaMissesText(deltas);
     return text === undefined ? [] : [`${name}: ${text}`];
   });
-  const lines = [...misses, ...alerts.map((alert) => `! ${alert}`)];
+  const blocks = edges.flatMap(({ name, blocked = 0 }) =>
+    blocked === 0 ? [] : [`${name}: refuses ${pluralize(blocked, "manifest")} that the hub blocks`],
+  );
+  const lines = [...blocks, ...misses, ...alerts.map((alert) => `! ${alert}`)];
   return table + (lines.length === 0 ? "" : `\n${lines.map((line) => `${safeText(line)}\n`).join("")}`);
 }
 

@@ -22,6 +22,7 @@ import type { RequestTrace } from "../../../cluster/runtime/request-trace.ts";
 import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import type { Residency } from "../../../cluster/transfer/residency.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
+import type { UpstreamBlocks } from "../../blocks/upstream-blocks.ts";
 import type { CheckRequest, Gate, Recipient } from "./gate.ts";
 import type { Violation } from "./violation.ts";
 
@@ -50,6 +51,7 @@ export type Puller = {
 
 type PullGateDeps = {
   readonly gate: Gate;
+  readonly upstreamBlocks: Pick<UpstreamBlocks, "isKnownToPass" | "expectManifest" | "expectBlob">;
   readonly residency: Pick<Residency, "expectAllowed">;
   readonly reader: MetadataReader;
   readonly accounts: Pick<Accounts, "phase">;
@@ -65,7 +67,8 @@ export class PullGate {
 
   /** Whether a cached decision allows the read for every caller. */
   isKnownToPass(part: "manifest" | "blob", repo: RepositoryName, digest: Digest): boolean {
-    return this.#deps.gate.isKnownToPass(part, repo, digest);
+    const { gate, upstreamBlocks } = this.#deps;
+    return gate.isKnownToPass(part, repo, digest) && upstreamBlocks.isKnownToPass(part, repo, digest);
   }
 
   /** @throws {RegistryError} as `Gate.enforce` does, or `UNAUTHORIZED` if a token with another scope would pass. */
@@ -73,6 +76,7 @@ export class PullGate {
     const { caller, isLookup = false, onBlocked } = puller;
     if (this.#isRescueAdmin(caller)) return;
     using _ = puller.trace?.enter("gate");
+    this.#deps.upstreamBlocks.expectManifest(repo, digest, puller);
     let violation = await this.#deps.gate.check("manifest", repo, digest, recipientOf(puller));
     if (violation?.reason === "pending") {
       if (this.#skipsScanOfManifest(repo, puller)) return;
@@ -93,6 +97,7 @@ export class PullGate {
     const { caller } = puller;
     if (this.#isRescueAdmin(caller)) return;
     using _ = puller.trace?.enter("gate");
+    await this.#deps.upstreamBlocks.expectBlob(repo, digest);
     let violation = await this.#deps.gate.check("blob", repo, digest);
     if (violation?.reason === "pending") {
       if (this.#isPusher(repo, caller) && (await this.#isExemptConfig(repo, digest))) return;

@@ -1,0 +1,15 @@
+/** The images here that a Meridian upstream, such as an edge's hub, has blocked since they were copied. */
+import { type Static, Type } from "typebox";
+import { defineCollection } from "./document.ts";
+
+const StoredBlockSchema = Type.Object({
+  /** Not an enum, because the upstream may be newer than this node. */
+  reason: Type.String(),
+  why: Type.String(),
+  /** The upstream that has decided. */
+  url: Type.String(),
+});
+export type StoredBlock = Static<typeof StoredBlockSchema>;
+
+/** A document is named `REPOSITORY DIGEST`. */
+export const UPSTREAM_BLOCKS = defineCollection("upstream-blocks", StoredBlockSchema);
