@@ -1,20 +1,23 @@
 /** The one reader of configuration, policy and drill files. JSON is YAML too. */
 
 import type { Static, TSchema } from "typebox";
-import { type CollectionTag, type Document, isMap, isNode, isScalar, LineCounter, parseDocument } from "yaml";
+import { type CollectionTag, type Document, isMap, isNode, isScalar, LineCounter } from "yaml";
 import { decodeText } from "../encoding/text.ts";
 import { formatSize } from "../format.ts";
+import { invariant } from "../invariant.ts";
 import { messageOf } from "../oci/errors.ts";
 import { checkValue } from "./check-value.ts";
+import { parseDocuments, SYNTAX_ERRORS_MAX, TooManyValuesError } from "./parse-documents.ts";
 import { type Diagnostic, describeProblem, type KeyNamer, type KeyPath, type Problem } from "./problem.ts";
 import { resolveAliases } from "./resolve-aliases.ts";
-import { findSourceMistake } from "./source-text.ts";
+import { SourceMistake, sourceCheck } from "./source-text.ts";
 
 export const YAML_BYTES_MAX = 1024 * 1024;
 /** This limit must not be raised: a node of 0.8.0 drops all rules of a policy with more aliases. */
 const ALIASES_MAX = 100;
 const TOO_MANY_ALIASES = `Excessive alias count: a value may appear ${ALIASES_MAX} times, fewer if it has aliases itself; repeat it under another anchor`;
-const SYNTAX_ERRORS_MAX = 10;
+/** It keeps the heap below 512 MiB. A file of the largest size reaches it only with less than three bytes for each value. */
+const VALUES_MAX = 350_000;
 /** These would be read as a `Map` or `Set`, which a schema takes for an empty mapping. */
 const REFUSED_TAGS = [refusedTag("omap", "seq"), refusedTag("set", "map")];
 
@@ -52,28 +55,22 @@ export function parseYaml(
 ): YamlResult<unknown> {
   if (source.length > YAML_BYTES_MAX) return invalidFile(`the file is larger than ${formatSize(YAML_BYTES_MAX)}`);
   const text = decodeText(source);
-  const unreadable = findSourceMistake(text);
-  if (unreadable !== undefined) return { kind: "invalid", mistakes: [unreadable] };
-
   const lineCounter = new LineCounter();
-  const document = parseDocument(text, {
-    lineCounter,
-    prettyErrors: false,
-    logLevel: "error",
-    uniqueKeys: false,
-    customTags: (tags) => [...REFUSED_TAGS, ...tags],
-  });
+  const parsed = parseSource(text, lineCounter);
+  if ("message" in parsed) return { kind: "invalid", mistakes: [parsed] };
+  const [document, second] = parsed;
+  invariant(document !== undefined, "even an empty text has a document");
+
   const mistakeAt = (offset: number | undefined, message: string): Diagnostic => {
     if (offset === undefined) return { line: undefined, message };
     const { line } = lineCounter.linePos(offset);
     const content = text.slice(lineCounter.lineStarts[line - 1], lineCounter.lineStarts[line]);
     return { line, message: /[\u00A0\u202F]/.test(content) ? `${message} (this line has a no-break space)` : message };
   };
-  const mistakes = document.errors
-    .slice(0, SYNTAX_ERRORS_MAX)
-    .map(({ pos, code, message }) =>
-      mistakeAt(pos[0], code === "MULTIPLE_DOCS" ? "a second document begins here; a file holds only one" : message),
-    );
+  const mistakes = document.errors.slice(0, SYNTAX_ERRORS_MAX).map(({ pos, message }) => mistakeAt(pos[0], message));
+  if (second !== undefined) {
+    mistakes.push(mistakeAt(second.range[0], "a second document begins here; a file holds only one"));
+  }
   if (mistakes.length > 0) return { kind: "invalid", mistakes };
   const treeMistakes = resolveAliases(document, sizeMax).slice(0, SYNTAX_ERRORS_MAX);
   if (treeMistakes.length > 0) {
@@ -87,6 +84,20 @@ export function parseYaml(
   } catch (cause) {
     // Too many aliases, and a merge of something that is no mapping, are found only while the values are built.
     return invalidFile(cause instanceof ReferenceError ? TOO_MANY_ALIASES : messageOf(cause));
+  }
+}
+
+function parseSource(text: string, lineCounter: LineCounter): readonly Document.Parsed[] | Diagnostic {
+  try {
+    return parseDocuments(
+      text,
+      { lineCounter, logLevel: "error", uniqueKeys: false, customTags: (tags) => [...REFUSED_TAGS, ...tags] },
+      { valuesMax: VALUES_MAX, documentsMax: 2, inspect: sourceCheck(text) },
+    );
+  } catch (cause) {
+    if (cause instanceof SourceMistake) return cause.diagnostic;
+    if (!(cause instanceof TooManyValuesError)) throw cause;
+    return { line: undefined, message: `the file has more than ${VALUES_MAX} values` };
   }
 }
 

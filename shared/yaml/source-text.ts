@@ -1,5 +1,5 @@
 /** Finds characters that the YAML parser would misread, and nesting that would overflow its stack. */
-import { CST, Lexer, Parser } from "yaml";
+import { CST, type Parser } from "yaml";
 
 import type { Diagnostic } from "./problem.ts";
 
@@ -16,26 +16,29 @@ const LOOKALIKES: readonly (readonly [RegExp, string])[] = [
   [/^[“„‘].*[”“’]$/, "has typographic quotes, which YAML does not treat as quotes; type straight ones"],
 ];
 
-/** Returns only the first error, because later ones would cascade from it. */
-export function findSourceMistake(text: string): Diagnostic | undefined {
-  const parser = new Parser();
+export class SourceMistake extends Error {
+  readonly diagnostic: Diagnostic;
+
+  constructor(diagnostic: Diagnostic) {
+    super(diagnostic.message);
+    this.diagnostic = diagnostic;
+  }
+}
+
+/** Returns a check for each lexeme of `text`. It throws the first `SourceMistake`, because later ones cascade from it. */
+export function sourceCheck(text: string): (lexeme: string, parser: Parser) => void {
   let previous = "";
-  for (const lexeme of new Lexer().lex(text)) {
+  return (lexeme, parser) => {
     // The stack also holds the document and the current scalar.
     const isTooDeep = parser.stack.length > NESTING_MAX + 2;
     const found = isTooDeep
       ? { index: 0, cause: `is nested more than ${NESTING_MAX} levels deep` }
       : findBadCharacter(lexeme, previous === CST.SCALAR && parser.stack.at(-1)?.type !== "block-scalar");
-    if (found !== undefined) {
-      return {
-        line: text.slice(0, parser.offset + found.index).split("\n").length,
-        message: `this line ${found.cause}`,
-      };
-    }
-    Array.from(parser.next(lexeme));
     previous = lexeme;
-  }
-  return undefined;
+    if (found === undefined) return;
+    const line = text.slice(0, parser.offset + found.index).split("\n").length;
+    throw new SourceMistake({ line, message: `this line ${found.cause}` });
+  };
 }
 
 function findBadCharacter(lexeme: string, isUnquoted: boolean): { index: number; cause: string } | undefined {

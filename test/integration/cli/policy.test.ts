@@ -44,6 +44,7 @@ test("another region shows the policy as it was written, and the same text makes
 
   await expect.poll(async () => (await meridian("policy show", {}, cluster.ap)).out, { timeout: 20_000 }).toBe(FIRST);
   expect((await meridian("policy apply -", { input: FIRST })).out).toBe("policy version 1 is in force already\n");
+  expect((await meridian("policy apply /dev/null --yes")).err).toContain("/dev/null is empty");
   expect(await put({ text: SECOND, ifRevision: "" })).toMatchObject({ status: 412 });
 });
 

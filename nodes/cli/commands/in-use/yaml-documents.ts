@@ -1,27 +1,18 @@
 /** Parses the YAML of a report in time and memory that are bounded, whatever its aliases expand to. */
 import { getHeapStatistics } from "node:v8";
-import { CST, type Document, isAlias, isMap, isScalar, Lexer, parseAllDocuments, visit } from "yaml";
+import { type Document, isAlias, isMap, isScalar, visit } from "yaml";
 import { isJsonArray, isJsonObject } from "../../../../shared/encoding/json.ts";
 import { formatSize } from "../../../../shared/format.ts";
 import { unlessInvalid } from "../../../../shared/unless.ts";
+import { parseDocuments, TooManyValuesError } from "../../../../shared/yaml/parse-documents.ts";
 import type { CliError } from "../../terminal/cli-error.ts";
 import { inputError } from "./report-error.ts";
 
 const YAML_BYTES_MAX = 32 * 1024 * 1024;
 /** The parser takes about 100 bytes of heap for each byte of kubectl's output. */
 const HEAP_PER_BYTE = 128;
-/** A value takes about 1 KiB of heap however short it is, so dense input needs a limit of its own. kubectl prints over 20 bytes for each. */
+/** Dense input needs a limit of its own. kubectl prints over 20 bytes for each value. */
 const BYTES_PER_VALUE = 16;
-/** What is left are the indicators that begin or end a value, such as `-`, `:` and `,`. */
-const UNCOUNTED_TOKENS: ReadonlySet<string | null> = new Set([
-  null,
-  "space",
-  "newline",
-  "comment",
-  "scalar",
-  "single-quoted-scalar",
-  "double-quoted-scalar",
-]);
 /** The parser searches all anchors and aliases for each alias. */
 const ANCHORS_AND_ALIASES_MAX = 20_000;
 const ALIASED_CHARACTERS_MAX = 4_000_000;
@@ -31,10 +22,7 @@ const USE_JSON = "give it JSON, as from kubectl get … -o json or docker compos
 export function yamlDocuments(text: string): readonly unknown[] {
   const bytesMax = Math.min(YAML_BYTES_MAX, getHeapStatistics().heap_size_limit / HEAP_PER_BYTE);
   if (text.length > bytesMax) throw inputError(`the input is YAML of more than ${formatSize(bytesMax)}`, USE_JSON);
-  const valuesMax = Math.floor(bytesMax / BYTES_PER_VALUE);
-  if (hasMoreValues(text, valuesMax)) throw inputError(`the input is YAML of more than ${valuesMax} values`, USE_JSON);
-  // Without types, the tag 1.10 stays what it is. The parser's own check of keys takes quadratic time.
-  const documents = parseAllDocuments(text, { schema: "failsafe", logLevel: "error", uniqueKeys: false });
+  const documents = parseWithin(text, Math.floor(bytesMax / BYTES_PER_VALUE));
   checkNodes(documents);
   const values = documents.map((document) => {
     const json = unlessInvalid((): unknown => document.toJS({ maxAliasCount: -1 }));
@@ -47,14 +35,15 @@ export function yamlDocuments(text: string): readonly unknown[] {
   throw inputError(`the input's aliases add more than ${ALIASED_CHARACTERS_MAX} characters`, USE_JSON);
 }
 
-/** Unlike the parser, the lexer keeps nothing. */
-function hasMoreValues(text: string, valuesMax: number): boolean {
-  let values = 0;
-  for (const token of new Lexer().lex(text)) {
-    if (!UNCOUNTED_TOKENS.has(CST.tokenType(token))) values += 1;
-    if (values > valuesMax) return true;
+function parseWithin(text: string, valuesMax: number): readonly Document[] {
+  try {
+    // Without types, the tag 1.10 stays what it is. The parser's own check of keys takes quadratic time.
+    const documents = parseDocuments(text, { schema: "failsafe", logLevel: "error", uniqueKeys: false }, { valuesMax });
+    return documents.filter(({ contents, errors }) => contents !== null || errors.length > 0);
+  } catch (cause) {
+    if (!(cause instanceof TooManyValuesError)) throw cause;
+    throw inputError(`the input is YAML of more than ${valuesMax} values`, USE_JSON);
   }
-  return false;
 }
 
 function checkNodes(documents: readonly Document[]): void {

@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
-import { parse } from "yaml";
+import { parseYaml } from "../../../../shared/yaml/read-yaml.ts";
 
 import type { JsonObject } from "../../../../shared/encoding/json.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
@@ -122,14 +122,10 @@ async function applyStep(contents: Contents, step: Step, days: number): Promise<
 }
 
 async function readSecret(file: string): Promise<Contents & { readonly name: string }> {
-  const text = await readTextFile(file);
-  let secret: unknown;
-  try {
-    secret = parse(text, { logLevel: "error" });
-  } catch {
-    // The parser's message would quote the file, and so the key.
-    throw new Error("the file is not one YAML or JSON document");
-  }
+  const document = parseYaml(await readTextFile(file));
+  // The parser's message would quote the file, and so the key.
+  if (document.kind === "invalid") throw new Error("the file is not one YAML or JSON document");
+  const secret = document.value;
   if (!Check(SECRET, secret)) throw new Error("the file is not a Secret with ca.crt, ca.key and password in its data");
   const { "ca.crt": cas, "ca.key": key, "jobs-token": jobsToken, "next.key": nextKey, password } = secret.data;
   const contents = { cas: decode(cas), key: decode(key), password: decode(password) };

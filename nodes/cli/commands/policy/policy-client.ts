@@ -7,6 +7,7 @@ import {
   type PolicyVersionJson,
 } from "../../../../shared/api/policies.ts";
 import { isRegion } from "../../../../shared/cluster/identity.ts";
+import { isEmptyInPlaceOfRules } from "../../../../shared/policy/empty-policy.ts";
 import { POLICY_SCHEMA, parsePolicy } from "../../../../shared/policy/policy.ts";
 import { readYaml } from "../../../../shared/yaml/read-yaml.ts";
 import type { ServerOptions } from "../../options.ts";
@@ -14,7 +15,7 @@ import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
-import { parsePolicyFile, readPolicyFile } from "./policy-file.ts";
+import { emptyPolicyError, parsePolicyFile, readPolicyFile } from "./policy-file.ts";
 
 export class PolicyClient {
   readonly api: ManagementClient;
@@ -44,6 +45,7 @@ export class PolicyClient {
     const draft = await readPolicyFile(file, this.#session);
     const { regions, formerRegions, current, conflicts } = this.state;
     const inForce = [current, ...conflicts].flatMap((version) => version?.text ?? []);
+    if (isEmptyInPlaceOfRules(draft.text, inForce)) throw emptyPolicyError(file);
     const old = readYaml(current?.text ?? "{}", POLICY_SCHEMA);
     parsePolicyFile(draft, regions.filter(isRegion), {
       formerRegions,

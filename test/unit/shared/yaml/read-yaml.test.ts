@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { CONFIG_SCHEMA } from "../../../../shared/config/sections.ts";
+import { parseDocuments, TooManyValuesError } from "../../../../shared/yaml/parse-documents.ts";
 import { formatDiagnostic } from "../../../../shared/yaml/problem.ts";
 import { readYaml } from "../../../../shared/yaml/read-yaml.ts";
 
@@ -32,6 +33,23 @@ test.each([
   ["", {}],
 ])("%j is understood", (text, value) => {
   expect(read(text)).toEqual(value);
+});
+
+test.each([
+  ["closing brackets", "]".repeat(1_000_000), /^f:1: Unexpected flow-seq-end/],
+  ["bad escapes", `node: "${"\\q".repeat(500_000)}"`, /^f:1: Invalid escape sequence/],
+])("reading stops at the first of countless %s", (_, source, message) => {
+  const [document] = parseDocuments(source, {}, { valuesMax: 20 });
+
+  expect(document?.errors.length).toBeLessThan(20);
+  expect(read(source)).toEqual(Array.from({ length: 10 }, (): unknown => expect.stringMatching(message)));
+});
+
+test.each([",", '""""'])("mistakes that show only in a whole document are bounded by its values: %s", (value) => {
+  const errorsIn = (count: number) => parseDocuments(`[${value.repeat(count)}]`, {}, { valuesMax: 100 })[0]?.errors;
+
+  expect(errorsIn(90)).not.toEqual([]);
+  expect(() => errorsIn(101)).toThrow(TooManyValuesError);
 });
 
 describe("one message names the cause", () => {
