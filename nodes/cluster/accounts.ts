@@ -3,7 +3,7 @@
 import type { ExpiringRobotJson } from "../../shared/api/cluster.ts";
 import { ACCOUNTS, ADMIN, PROVIDERS, SIGNING_KEY_NAME, SIGNING_KEYS } from "../../shared/auth/account.ts";
 import type { KeyExclusions } from "../../shared/auth/key-exclusions.ts";
-import { RETIRED_CREDENTIALS } from "../../shared/auth/removal.ts";
+import { DROPPED_NAMES, RETIRED_CREDENTIALS } from "../../shared/auth/removal.ts";
 import { hashSecret } from "../../shared/auth/secret-hash.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN } from "../../shared/auth/trust-domain.ts";
 import { isInCluster } from "../../shared/cluster/member.ts";
@@ -302,6 +302,7 @@ export class Accounts {
       const detail = `htpasswd users: ${providers.htpasswd.length}, OIDC rules: ${providers.oidc.length}${token}`;
       const dropped = this.directory.credentialsDroppedBy(providers);
       for (const id of dropped) await transaction.putDocument(RETIRED_CREDENTIALS, id, {});
+      for (const name of this.directory.droppedNames()) await transaction.putDocument(DROPPED_NAMES, name, {});
       await transaction.putDocument(PROVIDERS, node, providers);
       // No audit entry is needed if only the password file's record has changed.
       if (dropped.length + providers.htpasswd.length + providers.oidc.length === 0 && token === "") return;

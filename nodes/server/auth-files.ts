@@ -63,8 +63,8 @@ export async function loadAuthFiles(
     const latest = await withKey("htpasswdFile", readTextFile(htpasswdFile));
     if (latest === text) return;
     text = latest;
-    const { users: htpasswd, problems } = parseHtpasswd(text);
-    directory.setFiles({ adminPassword, adminFingerprint, htpasswd });
+    const { users: htpasswd, problems, isBroken } = parseHtpasswd(text);
+    directory.setFiles({ adminPassword, adminFingerprint, htpasswd, isBroken });
     log(problems.length > 0 ? "warn" : "info", "reloaded the htpasswd file", { users: htpasswd.length, problems });
   };
   const onFailure = (cause: unknown): void =>

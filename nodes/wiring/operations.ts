@@ -15,6 +15,7 @@ import { ManageAccounts } from "../registry/accounts/manage-accounts.ts";
 import { ManageGroups } from "../registry/accounts/manage-groups.ts";
 import { ManageTeamRobots } from "../registry/accounts/manage-team-robots.ts";
 import { listRobotRecords, updateRobotRecords } from "../registry/accounts/robot-records.ts";
+import { UnlistedNames } from "../registry/accounts/unlisted-names.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { checkBuildCache } from "../registry/blobs/check-build-cache.ts";
 import { deleteBlob } from "../registry/blobs/delete-blob.ts";
@@ -213,6 +214,7 @@ function basicOperations(parts: Parts) {
 }
 
 function accountOperations({ runtime, members, storage: { metadata }, accounts }: Parts) {
+  runtime.workers.add(new UnlistedNames({ ...runtime, ...members, metadata, accounts }));
   return {
     accounts,
     manageAccounts: new ManageAccounts({ ...runtime, metadata, accounts }),

@@ -53,6 +53,8 @@ export function grantName({ who, right, match }: Grant): string {
 
 const PROVIDER = Type.Object({
   htpasswd: Type.Array(Type.Object({ name: Type.String(), hash: Type.String() })),
+  /** Names that had a valid line, and now have an invalid one. They cannot log in, but keep their grants. */
+  brokenUsers: Type.Optional(Type.Array(Type.String())),
   ...STORED_OIDC.properties,
   /** How many times the node's `adminPasswordFile` has changed, and a fingerprint of its current content. */
   passwordFile: Type.Optional(Type.Object({ changes: Type.Integer(), fingerprint: Type.Optional(Type.String()) })),

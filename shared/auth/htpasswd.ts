@@ -2,19 +2,43 @@ import { ACCOUNT_NAME_RULE, isAccountName, type Providers } from "./account.ts";
 
 const BCRYPT = /^\$2[aby]\$(?:0[4-9]|1[0-7])\$[./A-Za-z0-9]{53}$/;
 
-export type Htpasswd = { readonly users: Providers["htpasswd"]; readonly problems: readonly string[] };
+export type Htpasswd = {
+  readonly users: Providers["htpasswd"];
+  readonly problems: readonly string[];
+  /** Whether an invalid line may be meant for this name. In a file of only invalid lines, that holds for any name. */
+  readonly isBroken: (name: string) => boolean;
+};
 
 /** Parses Apache's format, bcrypt only. A problem names its line and never quotes it: it might hold a password. */
 export function parseHtpasswd(text: string): Htpasswd {
   const users = new Map<string, string>();
   const problems: string[] = [];
+  const named = new Set<string>();
   for (const [index, rawLine] of text.split(/\r\n?|\n/).entries()) {
     const line = rawLine.trim();
     if (line === "" || line.startsWith("#")) continue;
     const [name = "", hash = ""] = line.split(":");
+    named.add(name);
     if (!BCRYPT.test(hash)) problems.push(`line ${index + 1} is not NAME:HASH with a bcrypt hash (htpasswd -B)`);
     else if (!isAccountName(name)) problems.push(`line ${index + 1}: a name must be ${ACCOUNT_NAME_RULE}`);
     else users.set(name, hash);
   }
-  return { users: Array.from(users, ([name, hash]) => ({ name, hash })), problems };
+  const isUnreadable = users.size === 0 && problems.length > 0;
+  const isBroken = (name: string): boolean => isUnreadable || (named.has(name) && !users.has(name));
+  return { users: Array.from(users, ([name, hash]) => ({ name, hash })), problems, isBroken };
+}
+
+/** Returns the names of a member's htpasswd file, whether their lines are valid or not. */
+export function htpasswdNames({ htpasswd, brokenUsers = [] }: Providers): readonly string[] {
+  return [...htpasswd.map(({ name }) => name), ...brokenUsers];
+}
+
+/** Only names that are `published` already can be broken, because an invalid line may hold a password. */
+export function brokenUsersRecord(
+  published: Providers | undefined,
+  isBroken: Htpasswd["isBroken"] | undefined,
+): Pick<Providers, "brokenUsers"> {
+  const brokenUsers =
+    published === undefined || isBroken === undefined ? [] : htpasswdNames(published).filter(isBroken);
+  return brokenUsers.length === 0 ? {} : { brokenUsers };
 }

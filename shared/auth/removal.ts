@@ -21,6 +21,14 @@ export const REMOVALS = defineCollection("auth/removals", REMOVAL);
 /** Removed htpasswd lines and OIDC rules, by credential ID. One that is added again gets a new ID. */
 export const RETIRED_CREDENTIALS = defineCollection("auth/retired", Type.Object({}));
 
+/** The names that a member has deleted from its htpasswd file, until `NAME_REMOVALS` has ended their access. */
+export const DROPPED_NAMES = defineCollection("auth/dropped-names", Type.Object({}));
+/**
+ * Like `REMOVALS`, for a name that no htpasswd file has any more. It ends only what was given to the bare name: nodes
+ * write it by themselves, perhaps while somebody elsewhere creates an account of that name.
+ */
+export const NAME_REMOVALS = defineCollection("auth/name-removals", REMOVAL);
+
 type WithSeenRemovals = { readonly after?: SeenRemovals };
 type Removals = ClusterDocument<AccountRemoval> | undefined;
 

@@ -16,11 +16,13 @@ import {
   grantName,
   PROVIDERS,
   type Providers,
+  type SeenRemovals,
   SIGNING_KEY_NAME,
   type SigningKey,
   type StoredAccount,
 } from "../../../shared/auth/account.ts";
 import { groupIn } from "../../../shared/auth/group.ts";
+import { brokenUsersRecord, type Htpasswd, htpasswdNames } from "../../../shared/auth/htpasswd.ts";
 import { JOBS_ROBOT } from "../../../shared/auth/jobs-robot.ts";
 import { GROUP_MEMBERS, GROUPS, type GroupMember, identityOf } from "../../../shared/auth/local-group.ts";
 import { type IssuerKey, type OidcRule, rulesIn, storedOidc } from "../../../shared/auth/oidc-rule.ts";
@@ -31,6 +33,8 @@ import { missingOwnerProblem } from "../../../shared/auth/public-issuers.ts";
 import { sizeProblem, trimToFit } from "../../../shared/auth/publishable-providers.ts";
 import {
   type AccountRemoval,
+  DROPPED_NAMES,
+  NAME_REMOVALS,
   REMOVALS,
   RETIRED_CREDENTIALS,
   seenRemovals,
@@ -40,8 +44,9 @@ import { secretsOf } from "../../../shared/auth/robot-tokens.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { type StoredTeamRobot, TEAM_ROBOTS, type TeamRobot, teamRobotIn } from "../../../shared/auth/team-robot.ts";
 import { ADMISSIONS, type Admitted, admittedOps } from "../../../shared/auth/trust-domain.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
-import type { ClusterDocument, DocumentVersion } from "../../../shared/crdt/document.ts";
+import { type ClusterDocument, type DocumentVersion, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -100,6 +105,7 @@ export type AuthFiles = {
   /** A slow hash of `adminPassword`, the same at each start. */
   readonly adminFingerprint?: string | undefined;
   readonly htpasswd: Providers["htpasswd"];
+  readonly isBroken?: Htpasswd["isBroken"];
 };
 
 type Deps = {
@@ -116,6 +122,7 @@ type Views = GroupViews & {
   readonly providers: DocumentView<Providers>;
   readonly people: DocumentView<Person>;
   readonly retired: DocumentView<object>;
+  readonly droppedNames: DocumentView<object>;
   readonly admissions: DocumentView<Admitted>;
   readonly keys: DocumentView<SigningKey>;
 };
@@ -124,6 +131,7 @@ export class AccountDirectory {
   readonly #deps: Deps;
   readonly #views: Views;
   readonly #issuerKeys = new Map<string, readonly IssuerKey[]>();
+  readonly #invalidated = new Listeners();
   #files: AuthFiles = { adminPassword: undefined, htpasswd: [] };
   #jobsToken: Pick<Providers, "jobsToken"> = {};
   #snapshot: AccountSnapshot | undefined;
@@ -150,6 +158,8 @@ export class AccountDirectory {
       removals: await DocumentView.open(deps.metadata, REMOVALS),
       people: await DocumentView.open(deps.metadata, PEOPLE),
       retired: await DocumentView.open(deps.metadata, RETIRED_CREDENTIALS),
+      droppedNames: await DocumentView.open(deps.metadata, DROPPED_NAMES),
+      nameRemovals: await DocumentView.open(deps.metadata, NAME_REMOVALS),
       keys,
     });
   }
@@ -184,6 +194,11 @@ export class AccountDirectory {
     }
   }
 
+  /** Reports that `current` may have changed, for any reason. */
+  onInvalidated(listener: () => void): void {
+    this.#invalidated.add(listener);
+  }
+
   get current(): AccountSnapshot {
     this.#snapshot ??= this.#build();
     return this.#snapshot;
@@ -208,6 +223,35 @@ export class AccountDirectory {
     return published === undefined
       ? []
       : this.#providerCredentials(published).flatMap(({ id }) => (kept.has(id) ? [] : id));
+  }
+
+  /** Returns the names that this node has published, and that its htpasswd file no longer has. */
+  droppedNames(): ReadonlySet<string> {
+    const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value;
+    return new Set(published && htpasswdNames(published)).difference(new Set(htpasswdNames(this.#ownProviders())));
+  }
+
+  /** Returns the former htpasswd names that nobody has any more, and whose access has yet to be ended. */
+  unlistedNames(): ReadonlySet<string> {
+    const { providers, droppedNames } = this.#views;
+    const departed: ReadonlySet<string> = formerMembers(this.#deps.membership);
+    const { former = [], others = [] } = Object.groupBy(providers.all(), ({ name }) =>
+      departed.has(name) ? "former" : "others",
+    );
+    const namesIn = (documents: readonly ClusterDocument<Providers>[]): readonly string[] =>
+      documents.flatMap(({ value }) => (value === undefined ? [] : htpasswdNames(value)));
+    const [dropped, leftBehind] = [droppedNames.all().filter(hasLiveVersion), namesIn(former)];
+    if (dropped.length + leftBehind.length === 0) return new Set();
+
+    const { byName, ignoredRules, rights } = this.current;
+    // `others` includes the nodes that this one does not know as members yet.
+    const taken = [...namesIn(others), ...htpasswdNames(this.#ownProviders()), ...ignoredRules.map(({ name }) => name)];
+    return new Set([
+      ...dropped.map(({ name }) => name),
+      ...leftBehind.filter((name) => rights.hasGrants(name) || rights.groupsOf(name).length > 0),
+    ])
+      .difference(new Set(taken))
+      .difference(byName);
   }
 
   /** Returns the versions of a user or robot that no removal has invalidated, newest first. */
@@ -235,7 +279,7 @@ export class AccountDirectory {
     const robot = this.current.teamRobots.get(name);
     const group = groupIn(name);
     const account = group === undefined ? (robot?.latest ?? this.#account(name)) : localGroup(this.#views, group);
-    const after = seenRemovals(this.#views.removals.get(name), account ?? this.current.people.get(name));
+    const after = this.#seenRemovals(name, account);
     if (robot !== undefined) return { after, teamRobot: robot.id };
     return { after, isForProvider: account === undefined && name !== ADMIN };
   }
@@ -243,7 +287,7 @@ export class AccountDirectory {
   /** Returns the fields that bind a group membership to the account that currently has this name. */
   membershipBinding(name: string): Pick<GroupMember, "memberAfter" | "identity"> {
     const account = this.#account(name);
-    const memberAfter = seenRemovals(this.#views.removals.get(name), account ?? this.current.people.get(name));
+    const memberAfter = this.#seenRemovals(name, account);
     return account === undefined ? { memberAfter } : { memberAfter, identity: identityOf(account) };
   }
 
@@ -255,8 +299,12 @@ export class AccountDirectory {
   grantIn({ value, versions }: ClusterDocument<Grant>, teamRobots = this.current.teamRobots): Grant | undefined {
     if (value === undefined) return undefined;
     const { who, right, match } = value;
+    const sinceNameRemoval = valuesInForce(versions, this.#views.nameRemovals.get(who));
     const isInForce = valuesInForce(versions, this.#views.removals.get(who)).some(
-      (grant) => grant.teamRobot === teamRobots.get(who)?.id && this.#isForCurrentGrantee(grant),
+      (grant) =>
+        grant.teamRobot === teamRobots.get(who)?.id &&
+        this.#isForCurrentGrantee(grant) &&
+        (grant.isForProvider !== true || sinceNameRemoval.includes(grant)),
     );
     return isInForce ? { who, right, match } : undefined;
   }
@@ -289,6 +337,7 @@ export class AccountDirectory {
   #invalidate(): void {
     this.#snapshot = undefined;
     this.#revision += 1;
+    this.#invalidated.notify();
   }
 
   /** Ignores versions written by an admitted node before it joined, if this cluster has its own version. */
@@ -298,6 +347,11 @@ export class AccountDirectory {
     const admitted = admittedOps(this.admissions());
     const own = versions.filter(({ dot }) => !admitted.includes(dot));
     return own.some(({ value }) => value !== undefined) ? own : versions;
+  }
+
+  #seenRemovals(name: string, account: { readonly after?: SeenRemovals } | undefined): SeenRemovals {
+    const after = seenRemovals(this.#views.removals.get(name), account ?? this.current.people.get(name));
+    return seenRemovals(this.#views.nameRemovals.get(name), { after });
   }
 
   #isForCurrentGrantee(grant: Grant): boolean {
@@ -360,10 +414,11 @@ export class AccountDirectory {
   }
 
   #ownProviders(): Providers {
-    const { htpasswd, adminFingerprint } = this.#files;
+    const { htpasswd, isBroken, adminFingerprint } = this.#files;
     const published = this.#views.providers.get(this.#deps.metadata.self.node);
     const oidc = storedOidc(this.#deps.config.auth?.oidc ?? [], this.#issuerKeys);
-    return { htpasswd, ...oidc, ...passwordFileRecord(published, adminFingerprint), ...this.#jobsToken };
+    const broken = brokenUsersRecord(published?.value, isBroken);
+    return { htpasswd, ...broken, ...oidc, ...passwordFileRecord(published, adminFingerprint), ...this.#jobsToken };
   }
 
   #build(): AccountSnapshot {

@@ -17,6 +17,7 @@ export type GroupViews = {
   readonly groups: DocumentView<StoredGroup>;
   readonly groupMembers: DocumentView<GroupMember>;
   readonly removals: DocumentView<AccountRemoval>;
+  readonly nameRemovals: DocumentView<AccountRemoval>;
 };
 
 type Sources = {
@@ -94,5 +95,8 @@ function memberIn(
   );
   const account = accountOf(value.member);
   const identity = account === undefined ? undefined : identityOf(account);
-  return valuesInForce(withMemberRemovals, removals.get(value.member)).find((one) => one.identity === identity);
+  const sinceNameRemoval = valuesInForce(withMemberRemovals, views.nameRemovals.get(value.member));
+  return valuesInForce(withMemberRemovals, removals.get(value.member)).find(
+    (one) => one.identity === identity && (identity !== undefined || sinceNameRemoval.includes(one)),
+  );
 }

@@ -7,7 +7,7 @@ import { ENDED_TOKENS } from "../../../shared/auth/ended-tokens.ts";
 import { MEMBER_KEYS } from "../../../shared/auth/enrollment.ts";
 import { FAILED_LOGINS } from "../../../shared/auth/failed-logins.ts";
 import { GROUP_MEMBERS, GROUPS } from "../../../shared/auth/local-group.ts";
-import { REMOVALS, RETIRED_CREDENTIALS } from "../../../shared/auth/removal.ts";
+import { DROPPED_NAMES, NAME_REMOVALS, REMOVALS, RETIRED_CREDENTIALS } from "../../../shared/auth/removal.ts";
 import { TEAM_ROBOTS } from "../../../shared/auth/team-robot.ts";
 import { ADMISSIONS, DOMAINS, type Evictions } from "../../../shared/auth/trust-domain.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
@@ -35,6 +35,8 @@ const IGNORED_COLLECTIONS = new Set(
     SIGNING_KEYS,
     PROVIDERS,
     RETIRED_CREDENTIALS,
+    DROPPED_NAMES,
+    NAME_REMOVALS,
     ENDED_TOKENS,
     DOMAINS,
     ADMISSIONS,

@@ -1,6 +1,7 @@
-import { expect, test } from "vitest";
-import { SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { AUTH, accountsOf, credentialsOf, hashesOf } from "./secure-cluster.ts";
+import { describe, expect, test } from "vitest";
+import { parseHtpasswd } from "../../../shared/auth/htpasswd.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { AUTH, accountsOf, addAlice, credentialsOf, grant, hashesOf, mayPull, startPair } from "./secure-cluster.ts";
 
 const RULE = { name: "job", issuer: "https://issuer.test", audience: "registry", claims: { "a.b": "c" } };
 const key = (kid: string, bytes = 400) => ({ kid, n: "n".repeat(bytes) });
@@ -59,4 +60,146 @@ test("while the files are too large, removals replicate and additions hold only 
 
   directory.setIssuerKeys("keys", [key("kept")]);
   expect(await replicated()).toEqual({ kids: ["kept"], hashes: ["kept", "added"] });
+});
+
+describe("a name of an htpasswd file", () => {
+  const AFTER_GRACE_MS = 16_000;
+  const HASH = `$2y$05$${"a".repeat(53)}`;
+  const write = (member: Member, text: string): void => {
+    const { users: htpasswd, isBroken } = parseHtpasswd(text);
+    accountsOf(member).directory.setFiles({ adminPassword: undefined, htpasswd, isBroken });
+  };
+  const join = async (at: Member, group: string) => {
+    await at.run(async ({ manageGroups }) => await manageGroups.add("admin", group, ["alice"]));
+    await grant(at, `group:${group}`, group);
+  };
+  const accessAt = (member: Member, repos = ["own", "team"]) => repos.filter((repo) => mayPull(member, repo));
+
+  /** alice is in the file of eu, and may pull `own` by a grant and `team` by a group. */
+  async function withAlice() {
+    const pair = await startPair();
+    await pair.listAlice(pair.eu, "first");
+    await grant(pair.eu, "alice", "own");
+    await join(pair.eu, "team");
+    await pair.settle();
+    return { ...pair, wait: async (ms = AFTER_GRACE_MS) => await pair.cluster.world.runFor(ms) };
+  }
+
+  test("loses its grants and groups once no member has it, and its next user can get them anew", async () => {
+    const { eu, ap, listAlice, wait } = await withAlice();
+    await listAlice(ap, "first");
+    await listAlice(eu);
+    await wait();
+    expect(accessAt(eu)).toEqual(["own", "team"]);
+
+    await listAlice(ap);
+    await wait();
+    await listAlice(ap, "second");
+    expect([accessAt(eu), accessAt(ap)]).toEqual([[], []]);
+
+    await grant(eu, "alice", "own");
+    await join(eu, "team");
+    await wait();
+    expect(accessAt(ap)).toEqual(["own", "team"]);
+  });
+
+  test.each([
+    ["a new password", `alice:${HASH}`],
+    ["a hash that is not bcrypt", `bob:${HASH}\nalice:$apr1$abc`],
+    ["a file of which nothing can be read", "\u0000\u0001"],
+  ])("keeps them through %s, until its line is deleted", async (_, text) => {
+    const { eu, ap, wait } = await withAlice();
+
+    write(eu, text);
+    await wait();
+    expect(accessAt(ap)).toEqual(["own", "team"]);
+
+    write(eu, `bob:${HASH}`);
+    await wait();
+    expect(accessAt(ap)).toEqual([]);
+  });
+
+  test("keeps them if it returns within ten seconds, at any member and however often", async () => {
+    const { eu, ap, listAlice, wait } = await withAlice();
+
+    for (const [from, to] of [
+      [eu, ap],
+      [ap, eu],
+    ] as const) {
+      await listAlice(from);
+      await wait(4_000);
+      await listAlice(to, "first");
+    }
+    await wait();
+
+    expect(accessAt(eu)).toEqual(["own", "team"]);
+  });
+
+  test("keeps them while an OIDC rule has the name", async () => {
+    const config = { auth: { ...AUTH.auth, oidc: [{ ...RULE, name: "alice" }] } };
+    const cluster = await SimCluster.start(["eu-1"], { config });
+    const eu = cluster.at(0);
+    write(eu, `alice:${HASH}`);
+    await grant(eu, "alice", "own");
+    await cluster.world.runFor(2_000);
+
+    write(eu, "");
+    await cluster.world.runFor(AFTER_GRACE_MS);
+
+    expect(accessAt(eu)).toEqual(["own"]);
+  });
+
+  test("loses them if two members drop it at once, and one of them stops", async () => {
+    const { eu, ap, listAlice, wait } = await withAlice();
+    await listAlice(ap, "first");
+
+    write(eu, "");
+    await listAlice(ap);
+    await ap.crash();
+    await wait();
+
+    expect(accessAt(eu)).toEqual([]);
+  });
+
+  test("loses them with the eviction of the last member that has it, but not while that one is down", async () => {
+    const { eu, ap, wait } = await withAlice();
+    await eu.crash();
+    await wait();
+    expect(accessAt(ap)).toEqual(["own", "team"]);
+
+    await ap.run(async ({ changeMember }) => await changeMember.run(eu.name, "evict", SIGNAL));
+    await wait();
+
+    expect(accessAt(ap)).toEqual([]);
+  });
+
+  test("also loses what it was given beyond a cut", async () => {
+    const { eu, ap, listAlice, duringCut, wait } = await withAlice();
+
+    await duringCut(async () => {
+      await listAlice(eu);
+      await wait();
+      await listAlice(eu, "second");
+      await grant(ap, "alice", "late");
+      await ap.run(async ({ manageGroups }) => await manageGroups.add("admin", "later", ["alice"]));
+    });
+    await wait();
+
+    const { rights } = accountsOf(ap).directory.current;
+    expect([rights.hasGrants("alice"), rights.groupsOf("alice")]).toEqual([false, []]);
+  });
+
+  test("takes nothing from a user who got the name beyond a cut", async () => {
+    const { eu, ap, listAlice, duringCut, wait } = await withAlice();
+    await listAlice(eu);
+
+    await duringCut(async () => {
+      await addAlice(eu, "stored");
+      await grant(eu, "alice", "new");
+      await wait();
+    });
+    await wait();
+
+    expect([hashesOf(ap), accessAt(ap, ["own", "team", "new"])]).toEqual([["stored"], ["new"]]);
+  });
 });
