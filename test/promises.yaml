@@ -21,6 +21,7 @@ accounts:
     - integration/accounts/access-file: plan changes nothing
     - integration/accounts/access-file: only --prune removes
     - integration/accounts/access-revocation: a member, a grant and a permission that are deleted
+    - integration/accounts/access-revocation: a renamed file is refused until
 backup:
   A snapshot includes:
     - integration/backup/backup: taken under pushes restores every image

@@ -1,4 +1,4 @@
-/** Edits and applies two access files that list the same few entries, at any member, and stops some applies half way. */
+/** Edits, renames and applies access files that list the same few entries, at any member. Some applies stop half way. */
 import type { Node } from "../../nodes/node.ts";
 import { type Access, accessOf, entriesOf } from "../../shared/access-file/entries.ts";
 import { type AccessStep, planAccess } from "../../shared/access-file/plan.ts";
@@ -22,11 +22,14 @@ const LINES: readonly (readonly AccessEntry[])[] = [
   [{ who: ROBOT.name, right: "pull", match: "filed/robot" }],
 ];
 const INTERRUPTED_SHARE = 0.3;
+const RENAMED_SHARE = 0.2;
 
 export class AccessFiles {
   readonly #world: World;
   /** The latest version of each file that any node was given. */
   readonly #files = new Map<string, Access>();
+  /** The names that are no longer in use, each with the file that has replaced it. */
+  readonly #successors = new Map<string, string>();
 
   constructor(world: World) {
     this.#world = world;
@@ -37,7 +40,17 @@ export class AccessFiles {
     const prng = this.#world.prngFor(`access file at ${this.#world.nowMs}`);
     const wanted = accessOf(LINES.filter(() => prng.chance(0.4)).flat());
     this.#files.set(name, wanted);
-    await applyFile(node, name, wanted, prng.chance(INTERRUPTED_SHARE) ? prng.fraction() : 1);
+    this.#successors.delete(name);
+    const share = prng.chance(INTERRUPTED_SHARE) ? prng.fraction() : 1;
+    const replaces = prng.chance(RENAMED_SHARE) ? this.#files.keys().find((other) => other !== name) : undefined;
+    if (replaces !== undefined) {
+      this.#files.delete(replaces);
+      this.#successors.set(replaces, name);
+      for (const [former, successor] of this.#successors) {
+        if (successor === replaces) this.#successors.set(former, name);
+      }
+    }
+    await applyFile(node, name, wanted, { share, replaces });
   }
 
   /**
@@ -46,7 +59,12 @@ export class AccessFiles {
    */
   async applyAndCheck(node: Node, findings: Findings): Promise<number> {
     if (this.#files.size === 0) return 0;
-    for (const [name, wanted] of this.#files) await applyFile(node, name, wanted);
+    for (const [name, wanted] of this.#files) {
+      for (const [replaces, successor] of this.#successors) {
+        if (successor === name) await applyFile(node, name, wanted, { replaces });
+      }
+      await applyFile(node, name, wanted);
+    }
     const listed = new Set([...this.#files.values()].flatMap(entriesOf).map(entryKey));
     const inForce = new Set(entriesOf(accessAt(node)).map(entryKey));
     const unlisted = new Set(LINES.flatMap((line) => line.slice(-1)).map(entryKey)).difference(listed);
@@ -67,7 +85,12 @@ function accessAt({ operations: { accounts } }: Node): Access {
 }
 
 /** Does what `access apply` does, and stops after a `share` of its steps. @throws {RegistryError} */
-export async function applyFile(node: Node, name: string, wanted: Access, share = 1): Promise<void> {
+export async function applyFile(
+  node: Node,
+  name: string,
+  wanted: Access,
+  { share = 1, replaces }: { readonly share?: number; readonly replaces?: string | undefined } = {},
+): Promise<void> {
   const current = accessAt(node);
   const records = await node.operations.accessRecords.list();
   const robots = {
@@ -75,7 +98,16 @@ export async function applyFile(node: Node, name: string, wanted: Access, share 
     existing: new Set(node.operations.accounts.directory.current.byName.keys()),
     records: await node.operations.listRobotRecords(),
   };
-  const { steps } = planAccess({ name, wanted, current, records, robots, isPruning: false, spared: new Set() });
+  const { steps } = planAccess({
+    name,
+    replaces,
+    wanted,
+    current,
+    records,
+    robots,
+    isPruning: false,
+    spared: new Set(),
+  });
   const token = `${name} ${node.self.node}`;
   for (const step of steps.slice(0, Math.floor(share * steps.length))) await perform(node, step, token);
 }

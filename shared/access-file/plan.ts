@@ -9,6 +9,8 @@ import { planRobots, type RecordRobots, type RobotsInput } from "./robots.ts";
 export type PlanInput = {
   /** `undefined` for a file without a name, of which the cluster keeps no record. */
   readonly name: string | undefined;
+  /** The file's former name, whose record it takes over. */
+  readonly replaces?: string | undefined;
   readonly wanted: Access;
   readonly current: Access;
   readonly records: readonly AccessRecordJson[];
@@ -36,12 +38,16 @@ export type AccessPlan = {
   readonly removesMost: boolean;
 };
 
-export function planAccess({ name, wanted, current, records, robots, isPruning, spared }: PlanInput): AccessPlan {
+export function planAccess(input: PlanInput): AccessPlan {
+  const { name, replaces, wanted, current, records, robots, isPruning, spared } = input;
   const [listed, inForce] = [entriesOf(wanted), entriesOf(current)];
-  const own = records.find((record) => record.name === name) ?? { listed: [], dropped: [] };
-  const others = records.filter((record) => record.name !== name);
+  const recordOf = (file: string | undefined) =>
+    records.find((record) => record.name === file) ?? { listed: [], dropped: [] };
+  const [own, former] = [recordOf(name), recordOf(replaces)];
+  const others = records.filter((record) => record.name !== name && record.name !== replaces);
   const recorded = [...own.listed, ...own.dropped];
-  const dropped = without(recorded, listed);
+  const inherited = [...former.listed, ...former.dropped];
+  const dropped = without(distinct([...recorded, ...inherited]), listed);
   const listedElsewhere = others.flatMap((record) => record.listed);
 
   const revoked = revocable(without(common(dropped, inForce), listedElsewhere), [
@@ -52,7 +58,7 @@ export function planAccess({ name, wanted, current, records, robots, isPruning, 
   const remaining = without(inForce, revoked);
   const pruned = accessOf([...listed, ...remaining.filter((entry) => "who" in entry && spared.has(entry.who))]);
   const result = isPruning ? pruned : accessOf([...remaining, ...listed]);
-  const ofRobots = planRobots(name, robots);
+  const ofRobots = planRobots(name, robots, replaces);
   // Additions come first, so that a permission that moves to a group is never missing.
   const changes = [...ofRobots.changes, ...additionsOf(wanted, current), ...removalsOf(result, current)];
 
@@ -60,17 +66,19 @@ export function planAccess({ name, wanted, current, records, robots, isPruning, 
   // Additions are recorded once more, because a concurrent apply may have found them not in force, and forgotten them.
   const added = without(listed, inForce);
   const before = recordSteps(name, distinct([...without(listed, own.listed), ...added]), []);
+  const after = [...recordSteps(replaces, [], inherited), ...recordSteps(name, added, without(recorded, listed))];
   const stillDropped = common(dropped, entriesOf(result)).filter(givesAccess);
   return {
     changes,
-    steps: [...ofRobots.before, ...before, ...changes, ...recordSteps(name, added, dropped), ...ofRobots.after],
+    steps: [...ofRobots.before, ...before, ...changes, ...after, ...ofRobots.after],
     takenOut: ofRobots.takenOut,
     result,
     prunable: removalsOf(pruned, result),
     kept: others
       .map((other) => ({ file: other.name, entries: common(stillDropped, other.listed) }))
       .filter(({ entries }) => entries.length > 0),
-    removesMost: 2 * revoked.filter(givesAccess).length > common(recorded, inForce).filter(givesAccess).length,
+    removesMost:
+      2 * common(recorded, revoked).filter(givesAccess).length > common(recorded, inForce).filter(givesAccess).length,
   };
 }
 
@@ -95,11 +103,20 @@ function* recordSteps(
   }
 }
 
-/** Returns the other files of which a file that is applied for the first time lists most, as after a renaming. */
-export function formerNames({ name, wanted, records }: PlanInput): readonly string[] {
-  if (name === undefined || records.some((record) => record.name === name)) return [];
+/**
+ * Returns the other files with which a file that lists nothing yet shares an entry or a robot. If it is one of them
+ * under a new name, that one's record would keep those in force for good.
+ */
+export function possibleFormerNames({ name, wanted, records, robots }: PlanInput): readonly string[] {
+  const isKnown =
+    records.some((record) => record.name === name && record.listed.length > 0) ||
+    robots.records.some(({ file }) => file === name);
+  if (name === undefined || isKnown) return [];
   const listed = entriesOf(wanted);
-  return records
-    .filter((other) => 2 * common(other.listed, listed).length > other.listed.length)
-    .map((other) => other.name);
+  const declared = new Set(robots.declared.map((robot) => robot.name));
+  const sharing = new Set([
+    ...records.filter((other) => common(other.listed, listed).length > 0).map((other) => other.name),
+    ...robots.records.filter(({ robot }) => declared.has(robot)).map(({ file }) => file),
+  ]);
+  return [...sharing].toSorted();
 }

@@ -27,22 +27,31 @@ export type RobotsPlan = {
   readonly takenOut: readonly string[];
 };
 
-export function planRobots(name: string | undefined, { declared, existing, records }: RobotsInput): RobotsPlan {
+/** `replaces` is the file's former name. */
+export function planRobots(
+  name: string | undefined,
+  { declared, existing, records }: RobotsInput,
+  replaces: string | undefined,
+): RobotsPlan {
   const changes = declared
     .filter((robot) => !existing.has(robot.name))
     .map((robot): AddRobot => ({ action: "add-robot", ...robot }));
   if (name === undefined) return { changes, before: [], after: [], takenOut: [] };
 
   const listed = new Set(declared.map((robot) => robot.name));
-  const own = new Set(records.filter(({ file }) => file === name).map(({ robot }) => robot));
-  const elsewhere = new Set(records.filter(({ file }) => file !== name).map(({ robot }) => robot));
-  const dropped = own.difference(listed);
+  const robotsOf = (isWanted: (file: string) => boolean) =>
+    new Set(records.filter(({ file }) => isWanted(file)).map(({ robot }) => robot));
+  const [own, inherited] = [robotsOf((file) => file === name), robotsOf((file) => file === replaces)];
+  const elsewhere = robotsOf((file) => file !== name && file !== replaces);
   const step = { action: "record-robots", name, listed: [], dropped: [] } satisfies RecordRobots;
   return {
     changes,
     before: batchesOf(listed.difference(own)).map((batch) => ({ ...step, listed: batch })),
-    after: batchesOf(dropped).map((batch) => ({ ...step, dropped: batch })),
-    takenOut: [...dropped.intersection(existing).difference(elsewhere)].toSorted(),
+    after: [
+      ...batchesOf(inherited).map((batch) => ({ ...step, name: replaces ?? name, dropped: batch })),
+      ...batchesOf(own.difference(listed)).map((batch) => ({ ...step, dropped: batch })),
+    ],
+    takenOut: [...own.union(inherited).difference(listed).intersection(existing).difference(elsewhere)].toSorted(),
   };
 }
 

@@ -197,6 +197,10 @@ jobs:
   credentialsSecret: ""
   # Also removes the groups, members and grants that `access` never listed. `access.teamRobots: keep` spares teams' robots.
   pruneAccess: false
+  # If `access` shares entries with a file that was applied under another name: that name, if `access` takes its place.
+  replacesAccess: ""
+  # Or true, if that file stays in use beside `access`.
+  newAccess: false
   # Where they reach the region. By default its Service, or with tls.secret its URL.
   server: ""
   # By default those of the nodes.

@@ -56,7 +56,12 @@ export function readAccessFile(source: Uint8Array | string): YamlResult<AccessFi
  */
 export function nameOf({ name }: AccessFile, path: string): string | undefined {
   const isStream = /^(?:-|\/dev\/stdin|\/(?:dev|proc\/[^/]+)\/fd\/\d+)$/.test(path);
-  return (name ?? (isStream ? undefined : basename(path)))?.replace(/(?<=.)(?:\.(?:ya?ml|json))+$/i, "");
+  const written = name ?? (isStream ? undefined : basename(path));
+  return written === undefined ? undefined : withoutExtension(written);
+}
+
+export function withoutExtension(name: string): string {
+  return name.replace(/(?<=.)(?:\.(?:ya?ml|json))+$/i, "");
 }
 
 export function accessIn({ groups = {}, grants = [] }: AccessFile): Access {

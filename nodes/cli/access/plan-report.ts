@@ -58,8 +58,9 @@ export function planText(
 }
 
 /** The record of a file that was renamed or deleted would keep its entries in force for good. */
-export function retirementHint(file: string): string {
-  return `if that file no longer exists, apply { name: ${JSON.stringify(file)}, grants: [] } after this one`;
+function retirementHint(file: string): string {
+  const name = JSON.stringify(file);
+  return `if this is that file renamed, add --replaces ${name}; if that one was deleted, apply { name: ${name}, grants: [] }`;
 }
 
 function describeEntry(entry: AccessEntry): string {

@@ -38,8 +38,8 @@ async function save(path: string, text: string): Promise<string> {
   return whole;
 }
 
-const applyNamed = async (name: string, grants: readonly string[], rest: object = {}) =>
-  await admin("access apply -", fileOf(grants, { name, ...rest }));
+const applyNamed = async (name: string, grants: readonly string[], rest: object = {}, flags = "") =>
+  await admin(`access apply -${flags}`, fileOf(grants, { name, ...rest }));
 const applyAt = async (path: string, text: string, flags = "") =>
   await admin(`access apply ${await save(path, text)}${flags}`);
 const records = async () =>
@@ -103,7 +103,7 @@ test("a grant made by hand belongs to the file while it lists it, and not afterw
 test("what another file lists too stays, until that one drops it as well", async () => {
   const groups = { team: ["ann"] };
   await applyNamed("one", ["ann pull a"], { groups });
-  await applyNamed("two", ["ann pull a"], { groups });
+  await applyNamed("two", ["ann pull a"], { groups }, " --new");
 
   const { err } = await applyNamed("one", []);
   expect(err).toContain('kept because the file "two" lists it too:\n');
@@ -172,16 +172,38 @@ test("a file without a name may remove half of what its base name gave, and more
   expect(await inForce()).toEqual(["bob pull e"]);
 });
 
-test("a renamed file says how to retire its former name, and then revokes again", async () => {
+test("a renamed file is refused until it names its former name, and then revokes what either has dropped", async () => {
   await applyAt("old.yaml", fileOf(["ann pull a", "ann pull b", "ann pull c"]));
+  const renamed = fileOf(["ann pull a", "bob pull d"]);
+  const refusal = { exitCode: 5, err: expect.stringMatching(/shares entries with "old".*--replaces "old".*--new/s) };
 
-  const { err } = await applyAt("new.yaml", fileOf(["ann pull a", "ann pull b"]));
-  const retired = await admin("access apply -", /\{ name.*\}/.exec(err)?.[0]);
-  await applyAt("new.yaml", fileOf(["ann pull a"]));
+  expect(await applyAt("new.yaml", renamed)).toMatchObject(refusal);
+  expect(await admin(`access plan ${await save("new.yaml", renamed)} --prune`)).toMatchObject(refusal);
+  expect(await applyAt("new.yaml", renamed, " --replaces odl")).toMatchObject({ exitCode: 3 });
+  expect(await applyAt("new.yaml", renamed, " --replaces new")).toMatchObject({ exitCode: 2 });
+  expect(await applyAt("new.yaml", renamed, " --replaces old --new")).toMatchObject({ exitCode: 2 });
+  expect(await inForce()).toEqual(["ann pull a", "ann pull b", "ann pull c"]);
 
-  expect(retired.err).not.toContain('name: "new"');
-  expect(retired.err).not.toContain('name: "new"');
+  await applyAt("new.yaml", renamed, " --replaces teams/old.yaml");
+  expect(await inForce()).toEqual(["ann pull a", "bob pull d"]);
+  expect(await applyAt("old.yaml", renamed)).toMatchObject({ exitCode: 5 });
+
+  await applyAt("new.yaml", fileOf(["bob pull d"]));
+  expect(await inForce()).toEqual(["bob pull d"]);
+  expect(await applyAt("new.yaml", fileOf(["bob pull d"]), " --replaces old")).toMatchObject({ exitCode: 0 });
+});
+
+test("--replaces also mends a file that has a record under both names, and takes over its robots", async () => {
+  const robots = [{ name: "bob" }];
+  await applyNamed("old", ["ann pull a", "ann pull b"], { robots });
+  expect(await applyNamed("new", [], { robots })).toMatchObject({ exitCode: 5 });
+  await applyNamed("new", ["ann pull a"], {}, " --new");
+
+  const { err } = await applyNamed("new", ["ann pull a"], {}, " --replaces old");
+
+  expect(err).toContain("taken out of the file, but the account bob stays");
   expect(await inForce()).toEqual(["ann pull a"]);
+  expect(jsonOf(await node.admin.api("GET", "access/files/robots"))).toEqual({ robots: [] });
 });
 
 test("standard input without a name only adds", async () => {

@@ -126,7 +126,7 @@ test("a grant that is left behind when its robot is taken out is refused, unless
 
   expect((await apply(halfRemoved)).err).toContain("grants.0.to names half, which was taken out of robots");
 
-  await apply("{ name: heir, robots: [{ name: half, within: half/** }] }");
+  await admin("access apply - --yes --new", "{ name: heir, robots: [{ name: half, within: half/** }] }");
   expect((await apply(halfRemoved)).exitCode).toBe(0);
   expect(await mayPull("half", "half/app")).toBe(true);
 });

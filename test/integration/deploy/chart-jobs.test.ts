@@ -31,6 +31,16 @@ describe("the chart's Jobs", needs("helm"), () => {
     expect(ofKind(pruning, "Job")).toHaveProperty(`0.${POD}.containers.0.args.4`, "--prune");
   });
 
+  test.each([
+    [{ replacesAccess: "old name" }, "--replaces=old name"],
+    [{ newAccess: true }, "--new"],
+  ])("pass %j on to the access file's Job only", async (jobs, option) => {
+    const rendered = ofKind(await render({ policy, access, jobs }), "Job");
+
+    expect(rendered).toHaveProperty(`0.${POD}.containers.0.args.length`, 4);
+    expect(rendered).toHaveProperty(`1.${POD}.containers.0.args.4`, option);
+  });
+
   test("keep the name that the access file has", async () => {
     const named = { name: "platform", ...access };
 

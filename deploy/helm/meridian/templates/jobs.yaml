@@ -1,4 +1,7 @@
-{{- $prune := (.Values.jobs).pruneAccess }}
+{{- $jobs := .Values.jobs | default dict }}
+{{- if and $jobs.replacesAccess $jobs.newAccess }}
+  {{- fail "set only one of jobs.replacesAccess and jobs.newAccess" }}
+{{- end }}
 {{- range $task := list "policy" "access" }}
 {{- /* Sections without a value do not count, so that a file whose rules were all commented out erases none in force. */}}
 {{- $file := dict }}
@@ -28,8 +31,14 @@ metadata:
 data:
   {{ $task }}.yaml: {{ toYaml $file | printf "%s\n" | toJson }}
 {{- $args := list $task "apply" (printf "/etc/meridian/apply/%s.yaml" $task) "--yes" }}
-{{- if and (eq $task "access") $prune }}
+{{- if and (eq $task "access") $jobs.pruneAccess }}
   {{- $args = append $args "--prune" }}
+{{- end }}
+{{- if and (eq $task "access") $jobs.replacesAccess }}
+  {{- $args = append $args (print "--replaces=" $jobs.replacesAccess) }}
+{{- end }}
+{{- if and (eq $task "access") $jobs.newAccess }}
+  {{- $args = append $args "--new" }}
 {{- end }}
 {{- $pod := dict "root" $ "task" $task "args" $args "isClient" true "restartPolicy" "OnFailure" }}
 {{- $_ := set $pod "volumes" (list (dict "name" "file" "configMap" (dict "name" $configMap))) }}

@@ -1,10 +1,11 @@
 /** `access export`, `access plan` and `access apply`. */
 
 import { buffer } from "node:stream/consumers";
+import { Option } from "commander";
 import { isRemoval } from "../../../../shared/access-file/changes.ts";
 import type { Access } from "../../../../shared/access-file/entries.ts";
 import { entriesOf } from "../../../../shared/access-file/entries.ts";
-import { type AccessStep, formerNames, planAccess } from "../../../../shared/access-file/plan.ts";
+import { type AccessStep, planAccess } from "../../../../shared/access-file/plan.ts";
 import type { RobotsInput } from "../../../../shared/access-file/robots.ts";
 import { ACCESS_FILES_API, joinRecord } from "../../../../shared/api/access-files.ts";
 import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
@@ -27,8 +28,9 @@ import {
 import { type AccessState, readAccessState } from "../../access/access-state.ts";
 import { accessProblems, keepsCaller, outdatedGrants, unknownGroups } from "../../access/check-access.ts";
 import { leftBehind, robotProblems, withDeclaredRobots } from "../../access/check-robots.ts";
+import { expectKnownIdentity, type IdentityOptions, replacedName } from "../../access/file-identity.ts";
 import { readGrantContext } from "../../access/grant-context.ts";
-import { type PlanReport, planText, reportOf, retirementHint } from "../../access/plan-report.ts";
+import { type PlanReport, planText, reportOf } from "../../access/plan-report.ts";
 import { sendSteps } from "../../access/send-steps.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
@@ -44,7 +46,7 @@ import { apiCommand } from "./api-command.ts";
 
 const PRUNE_HELP = "also remove the groups, members and grants that the file never listed, or that another file lists";
 
-type Options = ServerOptions & { readonly prune?: true; readonly yes?: true };
+type Options = ServerOptions & IdentityOptions & { readonly prune?: true; readonly yes?: true };
 type Plan = {
   readonly value: PlanReport;
   readonly text: string;
@@ -60,8 +62,7 @@ export function defineFileCommands(access: CliCommand, session: Session): void {
     },
   );
 
-  apiCommand(access, "plan <file>", "Show what applying an access file would change.")
-    .option("--prune", PRUNE_HELP)
+  withFileOptions(apiCommand(access, "plan <file>", "Show what applying an access file would change."))
     .addOption(exitCodeOption())
     .action(async (file: string, options: Options & ExitCodeOptions) => {
       await runPlan(options, async () => {
@@ -72,14 +73,19 @@ export function defineFileCommands(access: CliCommand, session: Session): void {
       });
     });
 
-  apiCommand(
-    access,
-    "apply <file>",
-    "Add what an access file lists, and revoke what was deleted from it. `-` reads standard input.",
-  )
-    .option("--prune", PRUNE_HELP)
+  const applyHelp = "Add what an access file lists, and revoke what was deleted from it. `-` reads standard input.";
+  withFileOptions(apiCommand(access, "apply <file>", applyHelp))
     .yesOption()
     .action(async (file: string, options: Options) => await applyFile(file, options, session));
+}
+
+function withFileOptions(command: CliCommand): CliCommand {
+  return command
+    .option("--prune", PRUNE_HELP)
+    .option("--replaces <old>", "the file's former name: also revoke what only that one listed")
+    .addOption(
+      new Option("--new", "this is another file than those with which it shares entries").conflicts("replaces"),
+    );
 }
 
 async function applyFile(file: string, options: Options, session: Session): Promise<void> {
@@ -137,6 +143,7 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
   const robots = await readRobots(api, { file, name, state: current }, session.signal);
   const input = {
     name,
+    replaces: replacedName({ name, records, robots }, options, session),
     wanted: accessIn(file),
     current,
     records,
@@ -144,6 +151,7 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
     isPruning,
     spared: sparedRobots(file, state),
   };
+  expectKnownIdentity(source, input, options);
   const plan = planAccess(input);
   expectNone(leftBehind(file, plan.takenOut));
   if (state.caller.admin && plan.changes.some(isRemoval) && !keepsCaller(accessFileOf(plan.result), state)) {
@@ -163,14 +171,6 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
 
   const warnings = await warningsOf(api, { file, state, result: plan.result }, session.signal);
   for (const problem of warnings) warn(session, safeText(formatDiagnostic(source, locate(problem))));
-  for (const former of formerNames(input)) {
-    warn(
-      session,
-      safeText(
-        `${source} is new, and has most of what the file ${JSON.stringify(former)} lists; ${retirementHint(former)}`,
-      ),
-    );
-  }
   const value = reportOf(input, plan, state);
   return { value, text: planText(value, entriesOf(input.wanted).length === 0), steps: plan.steps };
 }

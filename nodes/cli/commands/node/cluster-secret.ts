@@ -2,10 +2,9 @@
 import { randomBytes } from "node:crypto";
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
-import { parseYaml } from "../../../../shared/yaml/read-yaml.ts";
-
 import type { JsonObject } from "../../../../shared/encoding/json.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
+import { parseYaml } from "../../../../shared/yaml/read-yaml.ts";
 import { readPemFile, readTextFile } from "../../../platform/files/secret-file.ts";
 import { createCa, issueNodeCertificate } from "../../../platform/tls/ca.ts";
 import { CA_NAME, certificatePaths } from "../../../platform/tls/certificate-directory.ts";
