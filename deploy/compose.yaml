@@ -20,6 +20,7 @@ services:
   eu:
     <<: *node
     environment:
+      MERIDIAN_INSECURE: "true"
       MERIDIAN_NODE: eu-1
       MERIDIAN_REGION: eu
       MERIDIAN_JOIN: us:7000,ap:7000
@@ -31,6 +32,7 @@ services:
   us:
     <<: *node
     environment:
+      MERIDIAN_INSECURE: "true"
       MERIDIAN_NODE: us-1
       MERIDIAN_REGION: us
       MERIDIAN_JOIN: eu:7000,ap:7000
@@ -42,6 +44,7 @@ services:
   ap:
     <<: *node
     environment:
+      MERIDIAN_INSECURE: "true"
       MERIDIAN_NODE: ap-1
       MERIDIAN_REGION: ap
       MERIDIAN_JOIN: eu:7000,us:7000
@@ -55,6 +58,7 @@ services:
     <<: *node
     profiles: [edge]
     environment:
+      MERIDIAN_INSECURE: "true"
       MERIDIAN_FOLLOW_URL: http://eu:5000
     ports: ["127.0.0.1:${EDGE_PORT:-5004}:5000"]
     volumes: ["edge:/data"]

@@ -2,6 +2,5 @@
 # /etc/meridian/config.yaml, or set single keys by MERIDIAN_… in the environment.
 data: /data
 # All addresses here are those of the container. Who can reach the node depends on how its ports are published.
+# So the node starts only with TLS and accounts, or with MERIDIAN_INSECURE=true.
 listen: { registry: 0.0.0.0:5000, peer: 0.0.0.0:7000, ops: 0.0.0.0:9000 }
-# Without this, a node does not listen beyond loopback, because it has neither TLS nor authentication.
-insecure: true

@@ -9,7 +9,7 @@ const OPTIONS = { ...needs("docker"), timeout: 1_200_000 };
 
 test("the manual's docker build makes an image that takes a push and serves a pull", OPTIONS, async () => {
   await buildImageFromSources(IMAGE, "meridian-node:from-sources");
-  const container = await docker("run", "--detach", "--network=none", IMAGE);
+  const container = await docker("run", "--detach", "--network=none", "--env=MERIDIAN_INSECURE=true", IMAGE);
   onTestFinished(async () => {
     await docker("rm", "--force", "--volumes", container);
   });
