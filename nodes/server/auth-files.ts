@@ -1,6 +1,6 @@
 import { argon2Sync } from "node:crypto";
 import { existsSync } from "node:fs";
-import { parseHtpasswd } from "../../shared/auth/htpasswd.ts";
+import { type Htpasswd, parseHtpasswd } from "../../shared/auth/htpasswd.ts";
 import { isLongEnough, NEW_PASSWORD_RULE } from "../../shared/auth/new-password.ts";
 import { advertisedBy, type NodeConfig } from "../../shared/config/config.ts";
 import { SSO_DEFAULTS } from "../../shared/config/sections/sso.ts";
@@ -24,33 +24,32 @@ import { StartError } from "./start-error.ts";
 
 const RELOAD_MS = 2_000;
 
+type ReadAuthFiles = Pick<Htpasswd, "users"> & {
+  readonly adminPassword: string | undefined;
+  readonly htpasswdText: string;
+};
+
 /**
  * Loads the files of the `auth` section, and follows those that may change. Returns a function that stops that.
  * @throws {StartError} when a file is unusable at the start.
  */
 export async function loadAuthFiles(
-  { auth, cluster, node, join }: NodeConfig,
+  config: NodeConfig,
   accounts: Accounts,
   { log }: Telemetry,
 ): Promise<() => Promise<void>> {
+  const { auth, cluster, node } = config;
   const { directory } = accounts;
-  const { adminPasswordFile, initialPasswordFile: initialFile, htpasswdFile, jobsTokenFile } = auth ?? {};
-  // A node with seeds gets its accounts from its cluster, so the operator may have deleted the file.
-  if (initialFile !== undefined && accounts.phase === "pending" && (join.length === 0 || existsSync(initialFile))) {
-    const password = await readAdminPassword("initialPasswordFile", initialFile, log);
+  const { htpasswdFile, jobsTokenFile } = auth ?? {};
+  const initialPassword = accounts.phase === "pending" ? await readInitialPassword(config, log) : undefined;
+  if (initialPassword !== undefined) {
     const hasher = new PasswordHasher();
-    accounts.initialAdminHash = await hasher.hash(password, node);
+    accounts.initialAdminHash = await hasher.hash(initialPassword, node);
     await hasher.close();
   }
-  const adminPassword =
-    adminPasswordFile === undefined ? undefined : await readAdminPassword("adminPasswordFile", adminPasswordFile, log);
+  const { adminPassword, htpasswdText, users } = await readAuthFiles(config, log);
   const adminFingerprint = adminPassword === undefined ? undefined : fingerprintOf(adminPassword, `${cluster}/${node}`);
-  let text = htpasswdFile === undefined ? "" : await withKey("htpasswdFile", readTextFile(htpasswdFile));
-  const {
-    users,
-    problems: [problem],
-  } = parseHtpasswd(text);
-  if (problem !== undefined) throw unusableFileError("htpasswdFile", htpasswdFile, problem);
+  let text = htpasswdText;
   directory.setFiles({ adminPassword, adminFingerprint, htpasswd: users });
 
   const loadJobsToken =
@@ -82,14 +81,44 @@ export async function loadAuthFiles(
   };
 }
 
+/** Only for a node that has no accounts yet. @throws {StartError} */
+export async function readInitialPassword(
+  { auth, join }: NodeConfig,
+  log: Telemetry["log"],
+): Promise<string | undefined> {
+  const file = auth?.initialPasswordFile;
+  // A node with seeds gets its accounts from its cluster, so the operator may have deleted the file.
+  if (file === undefined || (join.length > 0 && !existsSync(file))) return undefined;
+  return await readAdminPassword("initialPasswordFile", file, log);
+}
+
+/** @throws {StartError} */
+export async function readAuthFiles({ auth }: NodeConfig, log: Telemetry["log"]): Promise<ReadAuthFiles> {
+  const { adminPasswordFile, htpasswdFile } = auth ?? {};
+  const adminPassword =
+    adminPasswordFile === undefined ? undefined : await readAdminPassword("adminPasswordFile", adminPasswordFile, log);
+  const htpasswdText = htpasswdFile === undefined ? "" : await withKey("htpasswdFile", readTextFile(htpasswdFile));
+  const {
+    users,
+    problems: [problem],
+  } = parseHtpasswd(htpasswdText);
+  if (problem !== undefined) throw unusableFileError("htpasswdFile", htpasswdFile, problem);
+  return { adminPassword, htpasswdText, users };
+}
+
+/** @throws {StartError} */
+export async function readSsoSecret({ auth }: NodeConfig): Promise<string | undefined> {
+  const file = auth?.sso?.clientSecretFile;
+  return file === undefined ? undefined : await readSecret("sso.clientSecretFile", file);
+}
+
 /** Does not contact the provider. @throws {StartError} when the secret is unusable. */
 export async function loadSso(config: NodeConfig, httpFetch: HttpFetch): Promise<SsoSettings | undefined> {
   if (config.auth?.sso === undefined) return undefined;
-  const { clientSecretFile, session, consoleUrls, scopes, ...client } = { ...SSO_DEFAULTS, ...config.auth.sso };
+  const { clientSecretFile: _, session, consoleUrls, scopes, ...client } = { ...SSO_DEFAULTS, ...config.auth.sso };
   const sessionMs = parseDuration(session);
   invariant(sessionMs !== undefined, "the configuration was checked");
-  const clientSecret =
-    clientSecretFile === undefined ? undefined : await readSecret("sso.clientSecretFile", clientSecretFile);
+  const clientSecret = await readSsoSecret(config);
   const urls = consoleUrls ?? [config.advertise.shared ?? [], advertisedBy(config, config.listen).registry].flat();
   return {
     ...client,

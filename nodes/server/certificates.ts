@@ -9,7 +9,7 @@ import { CertificateFiles } from "../platform/tls/certificate-files.ts";
 import { isSignedBy } from "../platform/tls/chain.ts";
 import type { TlsFiles } from "../platform/tls/check-material.ts";
 import { joinTlsOf, openPki, readCa } from "../platform/tls/file-pki.ts";
-import { issueIfNeeded } from "../platform/tls/self-issue.ts";
+import { expectCanSign, issueIfNeeded } from "../platform/tls/self-issue.ts";
 import { sharedNameWarning } from "../platform/tls/shared-name.ts";
 import { SHARED_NAME_CHECK_MS, SharedNameCheck } from "../platform/tls/shared-name-check.ts";
 import type { Pki } from "../ports/pki.ts";
@@ -67,14 +67,7 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
     }
   } catch (cause) {
     close();
-    const hint = "check the files of `tls` and `peers.tls`; meridian cert --help shows how to create them";
-    throw new StartError({
-      kind: "failed",
-      what: `cannot set up TLS: ${messageOf(cause)}`,
-      where: undefined,
-      hint,
-      cause,
-    });
+    throw unusableTlsError(cause);
   }
   const checkSharedName = ({ cert }: TlsMaterial): void => {
     const warning = sharedNameWarning(config, cert);
@@ -93,6 +86,29 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   const { shared, watchSharedName } = sharedNameCheckOf(config, telemetry);
   const list: Certificates["list"] = () => [registry, peer, shared].flatMap((source) => source?.list() ?? []);
   return { registry, list, watchSharedName, ...mutual, invalidReason, peerInvalidReason, close };
+}
+
+/** Like `openCertificates`, but writes nothing: of a node that issues its own certificate, it checks the CA. */
+export async function checkCertificates(config: NodeConfig, telemetry: Telemetry): Promise<void> {
+  const { tls: files, ...peers } = config.peers ?? {};
+  const issuesOwn = files?.selfIssue === true;
+  (await openCertificates(issuesOwn ? { ...config, peers } : config, telemetry)).close();
+  try {
+    if (issuesOwn) expectCanSign(await readCa(files), files);
+  } catch (cause) {
+    throw unusableTlsError(cause);
+  }
+}
+
+function unusableTlsError(cause: unknown): StartError {
+  const hint = "check the files of `tls` and `peers.tls`; meridian cert --help shows how to create them";
+  return new StartError({
+    kind: "failed",
+    what: `cannot set up TLS: ${messageOf(cause)}`,
+    where: undefined,
+    hint,
+    cause,
+  });
 }
 
 function sharedNameCheckOf({ advertise }: NodeConfig, telemetry: Telemetry) {

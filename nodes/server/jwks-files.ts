@@ -1,5 +1,6 @@
 import { readFile } from "node:fs/promises";
 import { parseJwks } from "../../shared/auth/jwks.ts";
+import type { IssuerKey } from "../../shared/auth/oidc-rule.ts";
 import type { NodeConfig } from "../../shared/config/sections.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { Node } from "../node.ts";
@@ -12,19 +13,15 @@ const RELOAD_MS = 2_000;
  * use. The reload worker reports a failure then, and also when keys are skipped. @throws {StartError} when a file is
  * unreadable or not a key set at the start.
  */
-export async function loadJwksFiles({ auth }: NodeConfig, { operations, workers }: Node): Promise<void> {
-  const files = new Set(auth?.oidc?.flatMap(({ jwksFile }) => jwksFile ?? []));
-  for (const [index, file] of [...files].entries()) {
+export async function loadJwksFiles(config: NodeConfig, { operations, workers }: Node): Promise<void> {
+  const { directory } = operations.accounts;
+  for (const [index, file] of jwksFilesOf(config).entries()) {
+    directory.setIssuerKeys(file, await readJwksAtStart(file));
     const load = async (): Promise<readonly string[]> => {
       const { keys, problems } = parseJwks(await readFile(file));
-      operations.accounts.directory.setIssuerKeys(file, keys);
+      directory.setIssuerKeys(file, keys);
       return problems;
     };
-    await load().catch((cause: unknown) => {
-      const what = `cannot use the jwksFile of auth.oidc: ${messageOf(cause)}`;
-      const hint = "correct the file or its path; for Kubernetes, kubectl get --raw /openid/v1/jwks prints the keys";
-      throw new StartError({ kind: "usage", what, where: file, hint });
-    });
     workers.every(RELOAD_MS, {
       name: `jwks-file-${index + 1}`,
       retryMs: () => RELOAD_MS,
@@ -35,5 +32,20 @@ export async function loadJwksFiles({ auth }: NodeConfig, { operations, workers 
         if (problems.length > 0) throw new Error(`applied ${file}, but ${problems.join(", and ")}`);
       },
     });
+  }
+}
+
+export function jwksFilesOf({ auth }: NodeConfig): readonly string[] {
+  return [...new Set(auth?.oidc?.flatMap(({ jwksFile }) => jwksFile ?? []))];
+}
+
+/** @throws {StartError} */
+export async function readJwksAtStart(file: string): Promise<readonly IssuerKey[]> {
+  try {
+    return parseJwks(await readFile(file)).keys;
+  } catch (cause) {
+    const what = `cannot use the jwksFile of auth.oidc: ${messageOf(cause)}`;
+    const hint = "correct the file or its path; for Kubernetes, kubectl get --raw /openid/v1/jwks prints the keys";
+    throw new StartError({ kind: "usage", what, where: file, hint });
   }
 }

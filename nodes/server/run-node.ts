@@ -4,15 +4,11 @@
  * else is closed. The lock of the data directory is released only when the node has stopped.
  */
 
-import { once } from "node:events";
-import { createServer } from "node:net";
 import type { DescriptorBudget } from "../../shared/collections/descriptor-budget.ts";
 import { advertisedBy, type NodeConfig } from "../../shared/config/config.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
-import { formatHostPort, type HostPort } from "../../shared/host-port.ts";
-import { invariant } from "../../shared/invariant.ts";
+import { formatHostPort } from "../../shared/host-port.ts";
 import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
-import { messageOf } from "../../shared/oci/errors.ts";
 import { unawaited } from "../../shared/unawaited.ts";
 import { VERSION } from "../../shared/version.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
@@ -20,11 +16,9 @@ import { GROWTH_BYTES_MIN, IdleCollector } from "../http/limits/idle-collection.
 import type { ListenerLimits } from "../http/server/connections.ts";
 import { type Http, type HttpDeps, startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
-import { CredentialsError } from "../platform/bucket/credentials-error.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
 import { type OpenedBlobStore, openBlobStore } from "../platform/data-directory/open-blob-store.ts";
 import { threadedDeltaCodec } from "../platform/deltas/threaded-codec.ts";
-import { DataDirectoryError } from "../platform/files/data-directory-error.ts";
 import { watchMetadata } from "../platform/level/watch-metadata.ts";
 import { type WatchTablesDeps, watchTables } from "../platform/level/watch-tables.ts";
 import { askRegistry } from "../platform/outbound/ask-registry.ts";
@@ -41,7 +35,6 @@ import { startTrimming } from "../platform/process/trim-memory.ts";
 import { startWatchdog } from "../platform/process/watchdog.ts";
 import { Trivy } from "../platform/scanner/trivy.ts";
 import { systemClock } from "../platform/system/system-clock.ts";
-import { codeOf } from "../platform/system/system-error.ts";
 import { systemRandom } from "../platform/system/system-random.ts";
 import { SystemTimers } from "../platform/system/system-timers.ts";
 import type { Log } from "../platform/telemetry/log.ts";
@@ -55,12 +48,13 @@ import { loadAuthFiles, loadSso } from "./auth-files.ts";
 import { type Certificates, httpTlsOf, openCertificates } from "./certificates.ts";
 import { expectKnownCluster, readSeeds, updateJoinFile } from "./join-file.ts";
 import { loadJwksFiles } from "./jwks-files.ts";
+import { explainListenFailure, isPortInUse, withFreePort } from "./listen.ts";
 import { openGrpc } from "./open-grpc.ts";
 import { openOutbound, openWebhooks } from "./open-outbound.ts";
 import { reportViolations } from "./report-violations.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 import { warnAboutRuntime } from "./runtime-warnings.ts";
-import { StartError } from "./start-error.ts";
+import { explainOpenFailure, StartError } from "./start-error.ts";
 import { stopServing } from "./stop-serving.ts";
 import { watchForTotalLoss } from "./total-loss.ts";
 
@@ -157,7 +151,7 @@ function diskFullError({ data }: NodeConfig, cause: Error): StartError {
 }
 
 function lostPortRace({ listen }: NodeConfig, cause: unknown): boolean {
-  return Object.values(listen).some(({ port }) => port === 0) && codeOf(rootCause(cause)) === "EADDRINUSE";
+  return Object.values(listen).some(({ port }) => port === 0) && isPortInUse(cause);
 }
 
 /** `cleanup` collects the steps to run, in reverse order, if the start fails. */
@@ -386,52 +380,6 @@ async function waitForTableCorruption(deps: WatchTablesDeps, signal: AbortSignal
   await Promise.withResolvers<undefined>().promise;
 }
 
-async function explainOpenFailure<Opened>(path: string, opening: Promise<Opened>): Promise<Opened> {
-  try {
-    return await opening;
-  } catch (cause) {
-    if (cause instanceof CredentialsError) {
-      throw new StartError({ kind: "usage", what: cause.message, where: undefined, hint: cause.hint, cause });
-    }
-    if (!(cause instanceof DataDirectoryError)) throw cause;
-    const [what = cause.message, hint = "choose another directory with `data:`"] = cause.message.split("; ");
-    throw new StartError({ kind: "conflict", what, where: path, hint, cause });
-  }
-}
-
-async function explainListenFailure<Listening>(address: string, listening: Promise<Listening>): Promise<Listening> {
-  try {
-    return await listening;
-  } catch (cause) {
-    throw new StartError({
-      kind: "conflict",
-      what: `cannot listen on ${address}: ${listenFailureReason(cause)}`,
-      where: address,
-      hint: "stop what listens there, or give this node other addresses with `listen:` (port 0 takes a free one)",
-      cause,
-    });
-  }
-}
-
-/** Returns the innermost cause: its wrappers only repeat the address. */
-function rootCause(cause: unknown): unknown {
-  return cause instanceof Error && cause.cause !== undefined ? rootCause(cause.cause) : cause;
-}
-
-function listenFailureReason(wrapped: unknown): string {
-  const cause = rootCause(wrapped);
-  switch (codeOf(cause)) {
-    case "EADDRINUSE":
-      return "the port is in use";
-    case "EACCES":
-      return "not allowed to use the port";
-    case "EADDRNOTAVAIL":
-      return "this machine has no such address";
-    default:
-      return messageOf(cause);
-  }
-}
-
 /** Replaces each port 0 by a free port: a node must know the addresses that it advertises before it listens. */
 async function withFreePorts(config: RunConfig): Promise<RunConfig> {
   const { registry, peer, ops, mirror } = config.listen;
@@ -444,16 +392,4 @@ async function withFreePorts(config: RunConfig): Promise<RunConfig> {
       ...(mirror && { mirror: await withFreePort(mirror) }),
     },
   };
-}
-
-async function withFreePort(address: HostPort): Promise<HostPort> {
-  if (address.port !== 0) return address;
-  const server = createServer();
-  server.listen({ host: address.host, port: 0 });
-  await once(server, "listening");
-  const bound = server.address();
-  invariant(typeof bound === "object" && bound !== null, "a listening server has a port");
-  server.close();
-  await once(server, "close");
-  return { host: address.host, port: bound.port };
 }

@@ -1,3 +1,6 @@
+import { CredentialsError } from "../platform/bucket/credentials-error.ts";
+import { DataDirectoryError } from "../platform/files/data-directory-error.ts";
+
 type StartFailure = {
   readonly kind: "failed" | "usage" | "notFound" | "conflict";
   /** What happened, as a sentence without a full stop. */
@@ -16,5 +19,19 @@ export class StartError extends Error {
   constructor(failure: StartFailure) {
     super(failure.what, { cause: failure.cause });
     this.failure = failure;
+  }
+}
+
+/** Turns the failure to open the data directory at `path`, or its blob store, into a `StartError`. */
+export async function explainOpenFailure<Opened>(path: string, opening: Promise<Opened>): Promise<Opened> {
+  try {
+    return await opening;
+  } catch (cause) {
+    if (cause instanceof CredentialsError) {
+      throw new StartError({ kind: "usage", what: cause.message, where: undefined, hint: cause.hint, cause });
+    }
+    if (!(cause instanceof DataDirectoryError)) throw cause;
+    const [what = cause.message, hint = "choose another directory with `data:`"] = cause.message.split("; ");
+    throw new StartError({ kind: "conflict", what, where: path, hint, cause });
   }
 }

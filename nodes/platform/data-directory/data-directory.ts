@@ -13,9 +13,9 @@
  * Before the lock is held, only empty directories are created, and a new store under a temporary name. So two processes
  * never use one directory, even from different containers.
  */
-import { constants } from "node:fs";
+import { constants, existsSync } from "node:fs";
 import { access } from "node:fs/promises";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { COMMIT_SPACE_BYTES } from "../../../shared/limits.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
@@ -73,26 +73,50 @@ export async function openDataDirectory(
   nodeName?: string,
 ): Promise<DataDirectory> {
   const root = resolve(path);
-  await makeRoot(root);
-  try {
-    if (purpose === "serve" && (await stampAt(join(root, RESTORE_MARKER))) !== undefined) {
-      throw new DataDirectoryError(
-        `a restore into ${root} has not finished; wait for it, or empty the directory and restore again`,
-      );
-    }
+  await expectWritable(root, async () => !(await makeDurableDirectory(root)));
+  return await explainingPermissions(root, async () => {
+    if (purpose === "serve") await expectNoRestore(root);
     return await lockAndOpen(root, telemetry, nodeName);
+  });
+}
+
+/** Makes the checks of `openDataDirectory` that need no lock, and writes nothing. @throws {DataDirectoryError} */
+export async function inspectDataDirectory(path: string, nodeName: string): Promise<{ readonly isUsed: boolean }> {
+  const root = resolve(path);
+  await expectWritable(root, async () => await expectCreatable(root));
+  return await explainingPermissions(root, async () => {
+    await expectNoRestore(root);
+    return await inspect(root, nodeName);
+  });
+}
+
+async function explainingPermissions<Result>(root: string, work: () => Promise<Result>): Promise<Result> {
+  try {
+    return await work();
   } catch (cause) {
     if (!(cause instanceof Error) || !PERMISSION_ERRORS.has(codeOf(cause) ?? "")) throw cause;
     throw new DataDirectoryError(`cannot use the data directory ${root}: ${cause.message}; ${CHOWN_HINT}`, { cause });
   }
 }
 
-async function lockAndOpen(root: string, telemetry: Telemetry, nodeName: string | undefined): Promise<DataDirectory> {
+async function expectNoRestore(root: string): Promise<void> {
+  if ((await stampAt(join(root, RESTORE_MARKER))) === undefined) return;
+  throw new DataDirectoryError(
+    `a restore into ${root} has not finished; wait for it, or empty the directory and restore again`,
+  );
+}
+
+async function inspect(root: string, nodeName: string | undefined) {
   const format = await readFormat(root);
   const hasLegacySpares = (await stampAt(join(root, LEGACY_SPARES))) !== undefined;
   const isUsed = format !== undefined || hasLegacySpares;
   if (!isUsed) await expectNoBackup(root);
   if (!isUsed && nodeName !== undefined) await expectOwnVolume(root, nodeName);
+  return { format, hasLegacySpares, isUsed };
+}
+
+async function lockAndOpen(root: string, telemetry: Telemetry, nodeName: string | undefined): Promise<DataDirectory> {
+  const { format, hasLegacySpares, isUsed } = await inspect(root, nodeName);
   const reserve = await ReserveFiles.open(root);
   const unreadable = new Notifier();
   const openKv = async (): Promise<JournaledKv> => await openStore(root, { reserve, telemetry, isUsed, unreadable });
@@ -139,10 +163,20 @@ async function expectNoBackup(root: string): Promise<void> {
   );
 }
 
-async function makeRoot(root: string): Promise<void> {
+/** Returns whether the directory exists. @throws if it does not, and its nearest ancestor takes no new one. */
+async function expectCreatable(root: string): Promise<boolean> {
+  if ((await listIfExists(root)) !== undefined) return true;
+  let ancestor = dirname(root);
+  while (!existsSync(ancestor)) ancestor = dirname(ancestor);
+  await access(ancestor, constants.W_OK);
+  return false;
+}
+
+/** `prepare` returns whether the directory was there before. */
+async function expectWritable(root: string, prepare: () => Promise<boolean>): Promise<void> {
   let exists = false;
   try {
-    exists = !(await makeDurableDirectory(root));
+    exists = await prepare();
     // Check now, for a clearer error than the first write would give.
     if (exists) await access(root, constants.W_OK);
   } catch (cause) {

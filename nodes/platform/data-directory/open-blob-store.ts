@@ -24,6 +24,7 @@ import { readJson, writeJson } from "../files/json-files.ts";
 import { openObjectStore } from "./open-object-store.ts";
 
 const FILE = "blob-store.json";
+const FILE_SYSTEM = "the file system";
 const RETRY_MS = 10_000;
 const CLEANUP_INTERVAL_MS = 10 * 60 * 1000;
 
@@ -48,7 +49,7 @@ export async function openBlobStore(
 ): Promise<OpenedBlobStore> {
   const keys = bucketOf(config.storage);
   if (keys === undefined) {
-    await checkRecordedLocation(config.data, "the file system");
+    await checkRecordedLocation(config.data, FILE_SYSTEM);
     return { blobStore: isReadOnly ? readOnlyBlobStore(files) : files, close: async () => undefined };
   }
 
@@ -99,6 +100,16 @@ export async function openBlobStore(
       await maintaining;
     },
   };
+}
+
+/** Throws what `openBlobStore` would, but needs no lock, writes nothing and makes no request. */
+export async function checkBlobStore(config: BlobStoreConfig, log: Telemetry["log"]): Promise<void> {
+  const keys = bucketOf(config.storage);
+  await checkRecordedLocation(
+    config.data,
+    keys === undefined ? FILE_SYSTEM : locationOf(keys, nodePrefixOf(keys, config)),
+  );
+  if (keys !== undefined) (await openObjectStore(keys, log)).close();
 }
 
 /** Returns whether `blob-store.json` exists. @throws {DataDirectoryError} if it records a different location. */

@@ -16,9 +16,7 @@ type Signer = { readonly cert: string; readonly key: string; readonly expires: D
  * too: the old one may have been stolen together with the old CA. @throws when `signer` cannot sign.
  */
 export async function issueIfNeeded(node: string, files: Required<TlsFiles>, signer: Signer): Promise<boolean> {
-  if (signer.expires.getTime() < Date.now()) {
-    throw new Error(`the CA in ${files.caFile} has expired at ${signer.expires.toISOString()}`);
-  }
+  expectCanSign(signer, files);
   if (await hasCertificateFrom(signer, node, files).catch(() => false)) return false;
   const { issueNodeCertificate } = await import("./ca.ts");
   const { cert, key } = await issueNodeCertificate(signer, { node, hosts: [], days: LIFETIME_DAYS });
@@ -26,6 +24,10 @@ export async function issueIfNeeded(node: string, files: Required<TlsFiles>, sig
   await write(files.keyFile, key);
   await write(files.certFile, cert);
   return true;
+}
+
+export function expectCanSign({ expires }: Signer, { caFile }: Required<TlsFiles>): void {
+  if (expires.getTime() < Date.now()) throw new Error(`the CA in ${caFile} has expired at ${expires.toISOString()}`);
 }
 
 async function hasCertificateFrom(signer: Signer, node: string, files: Required<TlsFiles>): Promise<boolean> {

@@ -1,5 +1,5 @@
-import { mkdir, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { mkdir, readdir, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
 import { type } from "../../support/clients/cli-session.ts";
@@ -16,6 +16,72 @@ beforeEach(async () => {
 
 afterEach(async () => {
   await remove();
+});
+
+describe("meridian config check, like the start,", () => {
+  const at = (name: string): string => join(folder, name);
+  const check = async (keys: object, ...flags: readonly string[]) => {
+    await writeFile(file, JSON.stringify({ data: at("data/node"), ...keys }));
+    return await type(["config", "check", file, ...flags]);
+  };
+  const oidc = { name: "ci", issuer: "https://issuer.test", audience: "registry", claims: { a: "b" } };
+  const peerTls = (path: string) => ({ caFile: path, certFile: at("own.crt"), keyFile: at("own.key") });
+
+  test.each<(path: string) => object>([
+    (secretFile) => ({ webhooks: [{ url: "http://127.0.0.1/", secretFile }] }),
+    (path) => ({ tls: { certFile: path, keyFile: path } }),
+    (path) => ({ peers: { tls: { ...peerTls(path), caKeyFile: path, selfIssue: true } } }),
+    (adminPasswordFile) => ({ auth: { adminPasswordFile } }),
+    (initialPasswordFile) => ({ auth: { initialPasswordFile } }),
+    (htpasswdFile) => ({ auth: { htpasswdFile } }),
+    (jwksFile) => ({ auth: { oidc: [{ ...oidc, jwksFile }] } }),
+    (clientSecretFile) => ({ auth: { sso: { issuer: oidc.issuer, clientId: "a", clientSecretFile } } }),
+    (upstreamAuthFile) => ({ upstreamAuthFile }),
+    (joinFile) => ({ joinFile }),
+    (accountKeyFile) => ({
+      storage: { driver: "azure", azure: { account: "acme", container: "images", accountKeyFile } },
+    }),
+  ])("needs each file, unless the node runs elsewhere (%#)", async (keysWith) => {
+    const keys = keysWith(at("absent"));
+
+    expect(await check(keys)).toMatchObject({ exitCode: 1, err: expect.stringMatching(/would not start.*absent/s) });
+    expect(await check(keys, "--elsewhere")).toMatchObject({ exitCode: 0 });
+  });
+
+  test.each([
+    ["data/node", "cannot write the data directory"],
+    ["data/node/restore.incomplete", "has not finished"],
+    ["data/node/format.json", "is damaged"],
+    ["data/node/blob-store.json", "this node's blobs are in a bucket"],
+  ])("refuses a data directory with the file %s", async (name, message) => {
+    await mkdir(dirname(at(name)), { recursive: true });
+    await writeFile(at(name), "x");
+
+    expect(await check({})).toMatchObject({ exitCode: 1, err: expect.stringContaining(message) });
+  });
+
+  test("names every failure, also an address that this machine lacks", async () => {
+    const { err } = await check({ listen: { ops: "192.0.2.1:9000" }, insecure: true, joinFile: at("absent") });
+
+    expect(err).toMatch(/cannot use joinFile.*\n {2}cannot listen on 192.0.2.1:9000: this machine has no such address/);
+  });
+
+  test("accepts a CA from which the node would issue its certificate, and writes nothing", async () => {
+    await type(["cert", "create-ca", "--dir", folder]);
+    const tls = { ...peerTls(at("ca.crt")), caKeyFile: at("ca.key"), selfIssue: true };
+
+    expect(await check({ peers: { tls } })).toMatchObject({ exitCode: 0 });
+    expect((await readdir(folder)).toSorted()).toEqual(["ca.crt", "ca.key", "node.yaml"]);
+  });
+});
+
+test("the container image opens nothing without accounts, not even as an edge, unless it is told to", async () => {
+  const check = async (environment: Record<string, string>) =>
+    await type(["config", "check", "deploy/config.yaml", "--elsewhere"], { environment });
+  const edge = { MERIDIAN_FOLLOW_URL: "https://hub.test" };
+
+  expect(await check(edge)).toMatchObject({ exitCode: 1, err: expect.stringContaining("set insecure: true") });
+  expect(await check({ ...edge, MERIDIAN_INSECURE: "true" })).toMatchObject({ exitCode: 0 });
 });
 
 describe("meridian config check", () => {

@@ -24,10 +24,10 @@ async function filesOf(own: Certified, ...chain: readonly Certified[]) {
   return files;
 }
 
-async function warningsOf(keys: object): Promise<readonly string[]> {
+async function warningsOf(keys: object, ...flags: readonly string[]): Promise<readonly string[]> {
   const file = join(folder.path, "node.yaml");
   await writeFile(file, JSON.stringify({ node: "eu-1", ...keys }));
-  const { exitCode, err } = await type(["config", "check", file]);
+  const { exitCode, err } = await type(["config", "check", file, ...flags]);
   expect(exitCode, err).toBe(0);
   return err.split("\n").filter(Boolean);
 }
@@ -63,7 +63,7 @@ test("config check names the CA that a peer certificate needs, and files that it
   expect(await warningsOf(await under(endingRoot))).toEqual([expect.stringMatching(/CA .*ending root.* expires 20/)]);
   const tls = await filesOf(await leaf("eu-1", endingRoot), endingRoot);
   expect(await warningsOf({ tls, peers: { tls: { ...tls, caFile } } })).toHaveLength(1);
-  expect(await warningsOf({ tls: { certFile: "absent.crt", keyFile: "absent.key" } })).toEqual([
+  expect(await warningsOf({ tls: { certFile: "absent.crt", keyFile: "absent.key" } }, "--elsewhere")).toEqual([
     expect.stringMatching(/cannot tell whether .*absent.crt is valid: no such file/),
   ]);
 });

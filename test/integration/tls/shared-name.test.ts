@@ -21,7 +21,7 @@ async function certify(node: string, flags: string) {
 async function warningsOf(keys: object): Promise<string> {
   const file = join(folder.path, "node.yaml");
   await writeFile(file, JSON.stringify({ node: "eu-1", ...keys }));
-  const { exitCode, err } = await type(["config", "check", file]);
+  const { exitCode, err } = await type(["config", "check", file, "--elsewhere"]);
   expect(exitCode, err).toBe(0);
   return err;
 }

@@ -1,8 +1,10 @@
 import type { Command } from "commander";
-import { configJsonSchema, serializeConfig } from "../../../../shared/config/config.ts";
+import { configJsonSchema, type NodeConfig, serializeConfig } from "../../../../shared/config/config.ts";
 import { certificateWarnings } from "../../config/certificate-warnings.ts";
 import { invalidConfigError, loadConfig } from "../../config/load-config.ts";
+import { expectNoMisplacedData } from "../../config/misplaced-data.ts";
 import { examples, type OutputOptions, withOutputOptions } from "../../options.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { defineBalancer } from "./config-balancer.ts";
@@ -23,12 +25,20 @@ export function define(program: Command, session: Session): void {
 function defineCheck(config: Command, session: Session): void {
   withOutputOptions(config.command("check").argument("<file>"))
     .description(
-      "Check this file and the current environment for errors, and the certificates' validity periods. Keys and passwords are not read.",
+      "Check this file, the environment, and the files and directories that it names, as the node's start does. Run it as the node's user.",
     )
-    .addHelpText("after", examples([["meridian config check node.yaml", "exit code 1 and every error, with its line"]]))
-    .action(async (file: string, { format, quiet }: OutputOptions) => {
+    .option("--elsewhere", "the node runs on another machine: do not require its files, directories and addresses")
+    .addHelpText(
+      "after",
+      examples([
+        ["meridian config check node.yaml", "exit code 1 and every error, with its line"],
+        ["meridian config check node.yaml --elsewhere", "in CI, or on your workstation"],
+      ]),
+    )
+    .action(async (file: string, { format, quiet, elsewhere }: OutputOptions & { readonly elsewhere?: true }) => {
       const { config: checked, warnings: keyWarnings, mistakes } = await loadConfig(file, session.environment);
       if (mistakes.length > 0) throw invalidConfigError(mistakes);
+      if (elsewhere !== true) await expectCanStart(file, checked);
       const warnings = [...keyWarnings, ...(await certificateWarnings(checked))];
       for (const warning of warnings) note(session, quiet, `warning: ${warning}`);
       const value = { file, valid: true, node: checked.node, region: checked.region, warnings };
@@ -37,6 +47,24 @@ function defineCheck(config: Command, session: Session): void {
         text: `${file}: valid, for node ${checked.node} in region ${checked.region}\n`,
       });
     });
+}
+
+/** @throws {CliError} */
+async function expectCanStart(file: string, config: NodeConfig): Promise<void> {
+  expectNoMisplacedData(file, config.data);
+  // The other commands of `config` need none of the server's modules.
+  const { findStartFailures } = await import("../../../server/check-start.ts");
+  const lines = (await findStartFailures(config)).map(({ failure: { what, where, hint } }) => {
+    const place = where === undefined || what.includes(where) ? "" : ` (${where})`;
+    return `\n  ${what}${place}; ${hint}`;
+  });
+  if (lines.length === 0) return;
+  throw new CliError({
+    exitCode: EXIT.failed,
+    what: `the node would not start${lines.join("")}`,
+    where: file,
+    hint: "check as the node's user, with its environment; if it runs on another machine, add --elsewhere",
+  });
 }
 
 function defineSchema(config: Command, session: Session): void {
