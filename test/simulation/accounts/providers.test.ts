@@ -173,6 +173,18 @@ describe("a name of an htpasswd file", () => {
     expect(accessAt(ap)).toEqual([]);
   });
 
+  test("keeps the last member that has it from leaving", async () => {
+    const { eu, ap, listAlice } = await withAlice();
+    const check = async () =>
+      await ap.run(
+        async ({ changeMember }) => await changeMember.leave({ node: eu.name, actor: "admin", isDryRun: true }, SIGNAL),
+      );
+
+    await expect(check()).rejects.toThrow("the logins that only its htpasswd file or OIDC rules have: alice");
+    await listAlice(ap, "first");
+    expect(await check()).toBe("alive");
+  });
+
   test("also loses what it was given beyond a cut", async () => {
     const { eu, ap, listAlice, duringCut, wait } = await withAlice();
 
