@@ -25,6 +25,7 @@ import { type RunOutcome, runStory } from "./runner/run.ts";
 import { shrink } from "./runner/shrink.ts";
 import { StoryFileError, storyToText } from "./runner/story-file.ts";
 import { runAll } from "./runner/worker-pool.ts";
+import { FORMER_MEMBERS_JUDGED, SECRETS_JUDGED } from "./secrets/key-ledger.ts";
 import type { Story } from "./stories/story.ts";
 
 const LINES_PRINTED = 60;
@@ -129,6 +130,7 @@ function judgedIn({ settings }: Story): readonly string[] {
   if (settings.pullPlan !== undefined) return [PULLS_JUDGED];
   if (settings.awayPlan !== undefined) return AWAY_COUNTS;
   if (settings.inUseSteps !== undefined) return [DELETES_JUDGED, LISTED_JUDGED];
+  if (settings.secretSteps !== undefined) return [SECRETS_JUDGED, FORMER_MEMBERS_JUDGED];
   if (settings.drillSteps !== undefined) return [DRAINS_JUDGED, EXPIRIES_JUDGED];
   if (settings.expireAfter !== undefined) return [RELEASES_JUDGED, EXPIRED_JUDGED, FORGOTTEN_JUDGED];
   if (settings.immutableSteps !== undefined) return [RELEASES_JUDGED, LAST_STEP_FAILURES];

@@ -33,6 +33,9 @@ backup:
   A restored copy deletes nothing:
     - e2e/prefix-ownership: loses nothing to a restore
     - simulation/bucket/ownership: is not confirmed by other restored nodes
+  A backup holds no signing key:
+    - integration/accounts/secrets: no snapshot, command, route or log
+    - e2e/upgrade-two-nodes: two nodes with accounts and TLS are upgraded
   Restoring an earlier snapshot revives:
     - integration/tls/total-loss: a restored node admits nobody until a total loss is declared
     - simulation/accounts/restore: a lone node applies what any later snapshot has revoked

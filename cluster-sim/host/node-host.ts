@@ -27,6 +27,7 @@ import { SimClock } from "../ports/sim-clock.ts";
 import { type Corruption, type DiskImage, SimDisk } from "../ports/sim-disk.ts";
 import { SimDiskCache } from "../ports/sim-disk-cache.ts";
 import type { SimTarget } from "../ports/sim-export-targets.ts";
+import { type KeysImage, SimKeyFiles } from "../ports/sim-key-files.ts";
 import { SimTelemetry, type TelemetryWatch } from "../ports/sim-telemetry.ts";
 import { SimTimers } from "../ports/sim-timers.ts";
 import type { SimUpstreams } from "../ports/sim-upstreams.ts";
@@ -106,7 +107,12 @@ export type Started = {
 };
 
 /** Everything that a machine keeps, as of one moment. */
-export type HostImage = { readonly store: StoreImage; readonly disk: DiskImage; readonly isMarked?: boolean };
+export type HostImage = {
+  readonly store: StoreImage;
+  readonly disk: DiskImage;
+  readonly keys?: KeysImage;
+  readonly isMarked?: boolean;
+};
 
 const EMPTY: HostImage = { store: EMPTY_STORE, disk: new Map() };
 
@@ -135,6 +141,7 @@ const JOURNAL_MS_MAX = 2;
 export class NodeHost {
   readonly name: NodeId;
   readonly clock: SimClock;
+  readonly keyFiles = new SimKeyFiles();
   readonly #deps: HostDeps;
   #config: NodeConfig;
   readonly #store: HostStore;
@@ -277,6 +284,7 @@ export class NodeHost {
       timers: life.timers,
       random: world.prngFor(`${this.#address} life ${this.#lives}`),
       disk: this.#disk.ofProcess(),
+      keyFiles: this.keyFiles.port(async () => await life.timers.sleep(this.#step(DISK_MS_MAX))),
       peers: network.peers,
       askRegistry: network.registries.ask,
       ...this.#remotePorts(life),
@@ -481,7 +489,8 @@ export class NodeHost {
 
   /** What a backup made now would hold. */
   image(): HostImage {
-    return { store: this.#store.image(), disk: this.#disk.image(), isMarked: this.#directory.isMarked };
+    const keys = this.keyFiles.image();
+    return { store: this.#store.image(), disk: this.#disk.image(), keys, isMarked: this.#directory.isMarked };
   }
 
   /** Replaces everything on the machine by a backup, or by nothing. Only allowed while no process runs. */
@@ -489,6 +498,7 @@ export class NodeHost {
     invariant(this.#life === undefined, "a disk is replaced only while no process runs");
     this.#store.restore(image.store);
     this.#disk.restore(image.disk);
+    this.keyFiles.restore(image.keys);
     this.#directory.isMarked = image.isMarked === true;
     this.#storedOps.reset(image.store.rows);
     this.#self = image.store.rows.map(({ key, value }) => selfInRow(key, value)).find((self) => self !== undefined);

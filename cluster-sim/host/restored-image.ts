@@ -10,5 +10,5 @@ export async function restoredFrom(image: HostImage, location?: string): Promise
   const [saved, restored] = [SimKv.from(image.store.rows), new SimKv()];
   const target = location === undefined ? undefined : { location, wasEmpty: false };
   await loadDump(restored, rowsOfDump(dumpMetadata(saved)), DATA_FORMAT, { blobs: new Map(), target });
-  return { ...image, store: { ...image.store, rows: restored.image() } };
+  return { ...image, keys: new Map(), store: { ...image.store, rows: restored.image() } };
 }

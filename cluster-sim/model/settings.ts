@@ -18,6 +18,7 @@ import type { ImmutableStep } from "./immutable-plan.ts";
 import type { InUseStep } from "./in-use-plan.ts";
 import type { PullPlan } from "./pull-plan.ts";
 import { BALANCED_REGION, type RegionStep } from "./region-plan.ts";
+import type { SecretStep } from "./secret-steps.ts";
 import type { UpstreamStep } from "./upstream-plan.ts";
 
 export const SCENARIOS = [
@@ -47,6 +48,7 @@ export const SCENARIOS = [
   "lifecycle",
   "accounts",
   "logouts",
+  "secrets",
   "upstreams",
   "edges",
   "auto",
@@ -135,6 +137,8 @@ export type Settings = {
   readonly buildMs?: number;
   /** Makes this a run of `accounts/`, which has these steps in place of faults and work. */
   readonly accountSteps?: readonly AccountStep[];
+  /** The steps of the scenario `secrets`. */
+  readonly secretSteps?: readonly SecretStep[];
   /** The same for a run of `upstreams/`. */
   readonly upstreamSteps?: readonly UpstreamStep[];
   /** The same for a run of `auto/`. */
@@ -204,6 +208,7 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   // These have their faults among their steps.
   accounts: [],
   logouts: [],
+  secrets: [],
   upstreams: [],
   edges: [],
   auto: [],

@@ -58,6 +58,7 @@ import { SimNetwork } from "../network/sim-network.ts";
 import { PullsRun } from "../pulls/pulls-run.ts";
 import { RegionRun } from "../region/region-run.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
+import { SecretsRun } from "../secrets/secrets-run.ts";
 import type { Story } from "../stories/story.ts";
 import { Trace } from "../trace.ts";
 import { UpstreamsRun } from "../upstreams/upstreams-run.ts";
@@ -96,6 +97,7 @@ export async function runStory(story: Story, telling: Telling = {}): Promise<Run
 
 function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.accountSteps !== undefined) return new AccountsRun(story, telling);
+  if (story.settings.secretSteps !== undefined) return new SecretsRun(story, telling);
   if (story.settings.autoSteps !== undefined) return new AutoRun(story, telling);
   if (story.settings.inUseSteps !== undefined) return new InUseRun(story, telling);
   if (story.settings.drillSteps !== undefined) return new DrillsRun(story, telling);

@@ -85,6 +85,10 @@ class Shrinking {
       ...this.story,
       settings: { ...settings, accountSteps },
     }));
+    await this.#dropItems(settings.secretSteps ?? [], (secretSteps) => ({
+      ...this.story,
+      settings: { ...settings, secretSteps },
+    }));
     await this.#dropItems(settings.upstreamSteps ?? [], (upstreamSteps) => ({
       ...this.story,
       settings: { ...settings, upstreamSteps },

@@ -20,6 +20,7 @@ import { planOperators, planRetries } from "../model/policies.ts";
 import { planPulls } from "../model/pull-plan.ts";
 import { planRegion } from "../model/region-plan.ts";
 import { planBuilds, planJobs } from "../model/release-plan.ts";
+import { planSecrets } from "../model/secret-plan.ts";
 import { drawSettings, type Scenario, type Settings, WITH_FLOORS } from "../model/settings.ts";
 import { planUpstreams } from "../model/upstream-plan.ts";
 import { planReadsAtReturns, planWork, type WorkStep } from "../model/work-plan.ts";
@@ -46,6 +47,9 @@ export function drawStory({ seed, scenario: named, ...drawing }: Drawing): Story
   const { safetyMs } = settings;
   if (scenario === "accounts" || scenario === "logouts") {
     return { seed, settings: planAccounts(prng.branch("accounts"), settings, scenario), faults: [], work: [] };
+  }
+  if (scenario === "secrets") {
+    return { seed, settings: planSecrets(prng.branch("secrets"), settings), faults: [], work: [] };
   }
   const nodes = settings.places.map(({ name }) => name);
   if (scenario === "edges") {

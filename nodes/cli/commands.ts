@@ -83,6 +83,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["robot", "add, list, renew and remove robots", () => import("./commands/accounts/robot.ts")],
     ["group", "add, list and remove groups", () => import("./commands/accounts/group.ts")],
     ["access", "grant, revoke and test permissions", () => import("./commands/accounts/access.ts")],
+    ["secret", "set, list and remove secrets", () => import("./commands/accounts/secret.ts")],
     ["audit", "show the audit log", () => import("./commands/accounts/audit.ts")],
   ]),
   ...group("Node", [

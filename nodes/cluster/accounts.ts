@@ -24,10 +24,12 @@ import { type AccountsPhase, type Enforcement, legacyDomainId } from "./accounts
 import { FailedLogins } from "./accounts/failed-logins.ts";
 import { guardPeers, NEEDS_PEER_TLS } from "./accounts/guard-peers.ts";
 import { IssuerKeys } from "./accounts/issuer-keys.ts";
+import { KeyRenewal } from "./accounts/key-renewal.ts";
+import { KnownTokens } from "./accounts/known-tokens.ts";
 import { LoginReplication } from "./accounts/login-replication.ts";
 import { PersonLogins } from "./accounts/person-logins.ts";
 import { expiringRobots, measureRobotExpiry } from "./accounts/robot-expiry.ts";
-import { newSigningKey, SigningKeys } from "./accounts/signing-keys.ts";
+import { SigningKeys } from "./accounts/signing-keys.ts";
 import { Admission } from "./admission/admission.ts";
 import { guardDomain } from "./admission/guard-domain.ts";
 import { Inspector } from "./admission/inspector.ts";
@@ -42,6 +44,8 @@ import type { Paths } from "./paths/paths.ts";
 import { FirstCatchUp } from "./replication/first-catch-up.ts";
 import { pause } from "./runtime/deadline.ts";
 import type { Workers } from "./runtime/worker.ts";
+import type { KeyRing } from "./secrets/key-ring.ts";
+import type { Secrets } from "./secrets/secrets.ts";
 
 const PENDING_POLL_MS = 200;
 const READY_WAIT_MS = 2_000;
@@ -61,12 +65,17 @@ export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetr
   readonly paths: Pick<Paths, "reachable">;
   readonly membership: Membership;
   readonly workers: Workers;
+  readonly keyRing: KeyRing;
+  readonly secrets: Secrets;
+  readonly isRescue: boolean;
 };
 
 export class Accounts {
   readonly directory: AccountDirectory;
   readonly auditLog: AuditLog;
   readonly signingKeys: SigningKeys;
+  readonly keyRenewal: KeyRenewal;
+  readonly knownTokens: KnownTokens;
   readonly issuerKeys: IssuerKeys;
   readonly failedLogins: FailedLogins;
   readonly admission: Admission;
@@ -85,14 +94,16 @@ export class Accounts {
     deps: AccountsDeps,
     directory: AccountDirectory,
     issuerKeys: IssuerKeys,
-    endedTokens: EndedTokens,
+    tokens: { readonly ended: EndedTokens; readonly known: KnownTokens },
   ) {
-    this.endedTokens = endedTokens;
+    this.endedTokens = tokens.ended;
+    this.knownTokens = tokens.known;
     this.#deps = deps;
     this.issuerKeys = issuerKeys;
     this.directory = directory;
     this.auditLog = new AuditLog(deps);
     this.signingKeys = new SigningKeys({ ...deps, accounts: directory, auditLog: this.auditLog });
+    this.keyRenewal = new KeyRenewal({ ...deps, accounts: directory, signingKeys: this.signingKeys });
     this.failedLogins = new FailedLogins({ ...deps, auditLog: this.auditLog });
     this.personLogins = new PersonLogins({ ...deps, directory, auditLog: this.auditLog });
     this.loginReplication = new LoginReplication({ ...deps, accounts: directory, auditLog: this.auditLog });
@@ -114,7 +125,11 @@ export class Accounts {
 
   static async open(deps: AccountsDeps): Promise<Accounts> {
     const directory = await AccountDirectory.open(deps, deps.enforcement.keys);
-    return new Accounts(deps, directory, await IssuerKeys.open(deps), await EndedTokens.open(deps));
+    const tokens = {
+      ended: await EndedTokens.open(deps),
+      known: await KnownTokens.open({ ...deps, accounts: directory }),
+    };
+    return new Accounts(deps, directory, await IssuerKeys.open(deps), tokens);
   }
 
   get phase(): AccountsPhase {
@@ -142,11 +157,12 @@ export class Accounts {
     throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
   }
 
-  /** Like `expectReady`, but waits up to `READY_WAIT_MS` for the first catch-up. */
+  /** Like `expectReady`, but waits up to `READY_WAIT_MS` for the first catch-up, and briefly for a new signing key. */
   async awaitReady(): Promise<void> {
     for (let waitedMs = 0; this.phase === "pending" && waitedMs < READY_WAIT_MS; waitedMs += PENDING_POLL_MS) {
       await this.#deps.timers.sleep(PENDING_POLL_MS);
     }
+    await this.keyRenewal.awaitKeys();
     this.expectReady();
   }
 
@@ -225,6 +241,8 @@ export class Accounts {
       retryMs: pollMs,
       close: async () => await this.failedLogins.write(),
     });
+    this.keyRenewal.addWorker();
+    this.knownTokens.addWorker();
     this.issuerKeys.addWorker(this.directory);
     const canWrite = (): boolean => this.phase === "ready" && this.auditLog.isWritable;
     const eraseExpired = async (): Promise<boolean> =>
@@ -276,14 +294,14 @@ export class Accounts {
   }
 
   async #becomeReady(domain: string): Promise<void> {
-    const { metadata, enforcement, random, telemetry } = this.#deps;
+    const { metadata, enforcement, telemetry } = this.#deps;
     const { node } = metadata.self;
     await enforcement.store("ready", domain, async (transaction) => {
       if (!hasLiveVersion(await transaction.document(DOMAINS, DOMAIN_NAME))) {
         await transaction.putDocument(DOMAINS, DOMAIN_NAME, { id: domain });
       }
       if (hasLiveVersion(await transaction.document(SIGNING_KEYS, SIGNING_KEY_NAME))) return;
-      await transaction.putDocument(SIGNING_KEYS, SIGNING_KEY_NAME, newSigningKey(random));
+      await this.signingKeys.createFirst(transaction);
       const hash = this.initialAdminHash;
       if (hash !== undefined) await transaction.putDocument(ACCOUNTS, ADMIN, { kind: "user", hash });
     });

@@ -35,6 +35,7 @@ import type { ClaimTable } from "./region/claim-table.ts";
 import type { ReservationTable } from "./region/reservation-table.ts";
 import { historyCoverage } from "./replication/copy-histories.ts";
 import type { Replicate } from "./replication/replicate.ts";
+import type { KeyRing } from "./secrets/key-ring.ts";
 import type { ClusterView } from "./status/cluster-view.ts";
 import type { TrafficStore } from "./traffic/traffic-store.ts";
 import type { Transfers } from "./transfer/transfers.ts";
@@ -61,6 +62,7 @@ export type PeerServiceDeps = EarlyCopy &
     readonly edgeExchange: Pick<EdgeExchange, "answer">;
     readonly trafficStore: Pick<TrafficStore, "traffic">;
     readonly pulls: Pick<PullRecorder, "lastPulls" | "repositoryPulls">;
+    readonly keyRing: Pick<KeyRing, "answer">;
     readonly demand: Pick<DemandRecords, "local">;
     readonly directory: PeerDirectory;
     readonly membership: Membership;
@@ -119,6 +121,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     edgeRecords: async (request) => deps.edgeExchange.answer(caller.node, request),
     traffic: async (request) => await deps.trafficStore.traffic(request),
     repositoryPulls: async (after) => await deps.pulls.repositoryPulls(after),
+    clusterKeys: async (ids) => deps.keyRing.answer(caller.node, ids),
     demand: async (repo) => await deps.demand.local(repo),
     depart: async (request, signal) => await deps.departures.answer(request, signal),
     report: async (_signal, detail) =>

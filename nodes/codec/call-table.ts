@@ -33,6 +33,7 @@ import {
   storeCheckRequestFromMessage,
 } from "./blobs.ts";
 import { type CallClient, type CallRow, type CallServer, download, duplex, stream, unary } from "./call-kinds.ts";
+import { clusterKeysFromMessage, decodeKeyIds } from "./cluster-keys.ts";
 import { nodeInfoFromMessage, nodeInfoToMessage, reportFromMessage, reportToMessage } from "./control.ts";
 import { edgePageFromMessage, edgeRequestFromMessage } from "./edges.ts";
 import { bytes, decodeDigest, integer, jsonToMessage, milliseconds, required } from "./fields.ts";
@@ -264,6 +265,10 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   demand: unary((proto: Proto) => proto.metadata.Demand, "metadata", {
     request: [(repository) => ({ repository }), ({ repository }, signal) => [decodeRepository(repository), signal]],
     response: [jsonToMessage, demandFromMessage],
+  }),
+  clusterKeys: unary((proto: Proto) => proto.metadata.ClusterKeys, "metadata", {
+    request: [(ids) => ({ ids: [...ids] }), ({ ids }, signal) => [decodeKeyIds(ids), signal]],
+    response: [({ keys, lacking }) => ({ keys: [...keys], lacking: [...lacking] }), clusterKeysFromMessage],
   }),
   repositoryPulls: unary((proto: Proto) => proto.metadata.RepositoryPulls, "metadata", {
     request: [(after) => ({ after: after ?? "" }), ({ after }, signal) => [repositoryCursorFromMessage(after), signal]],

@@ -26,6 +26,7 @@ import { REGION_LOSS_ROUTES } from "./api/region-loss.ts";
 import { REPLICATION_ROUTES } from "./api/replication.ts";
 import { REPOSITORY_ROUTES } from "./api/repositories.ts";
 import { SCAN_ROUTES } from "./api/scans.ts";
+import { SECRET_ROUTES } from "./api/secrets.ts";
 import { SYNC_ROUTES } from "./api/sync.ts";
 import { TAG_ROUTES } from "./api/tags.ts";
 import { TRAFFIC_ROUTE } from "./api/traffic.ts";
@@ -75,6 +76,7 @@ export const ROUTES: readonly Route[] = [
   EVENTS_ROUTE,
   ...USER_ROUTES,
   ...GROUP_ROUTES,
+  ...SECRET_ROUTES,
   ...ACCESS_FILE_ROUTES,
   ...SESSION_ROUTES,
   ...SSO_ROUTES,

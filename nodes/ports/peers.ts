@@ -556,6 +556,8 @@ export type PeerCalls = {
   ) => Promise<PullTimes>;
   /** Returns when clients last pulled from each repository at the callee. */
   readonly repositoryPulls: (after: RepositoryName | undefined, signal: AbortSignal) => Promise<RepositoryPullTimes>;
+  /** Returns the cluster keys with these IDs. See `cluster/secrets/key-ring.ts`. */
+  readonly clusterKeys: (ids: readonly string[], signal: AbortSignal) => Promise<ClusterKeysAnswer>;
   /** Returns what the callee knows of its region's pulls from a repository. */
   readonly demand: (repo: RepositoryName, signal: AbortSignal) => Promise<Demand>;
   /** Returns a page of the callee's records of edges. See `cluster/edges/edge-exchange.ts`. */
@@ -662,3 +664,6 @@ export type DepartureRefusal = { readonly isConflict: boolean; readonly message:
 
 /** `idleMs` is the time since the last byte was received or hashed, or since the job began. */
 export type KeepJob = { readonly digest: Digest; readonly idleMs: number };
+
+/** `lacking` has the IDs that the callee's documents name, but whose keys are not durable there. */
+export type ClusterKeysAnswer = { readonly keys: readonly Uint8Array[]; readonly lacking: readonly string[] };

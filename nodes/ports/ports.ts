@@ -8,6 +8,7 @@ import type { Disk } from "./disk.ts";
 import type { DiskCache } from "./disk-cache.ts";
 import type { ExportTargets } from "./export-targets.ts";
 import type { HttpFetch } from "./http-fetch.ts";
+import type { KeyFiles } from "./key-files.ts";
 import type { Kv } from "./kv.ts";
 import type { OwnPrefix } from "./own-prefix.ts";
 import type { NodeInfo, Peers } from "./peers.ts";
@@ -49,6 +50,7 @@ export type Ports = {
   /** Set only under mutual TLS. */
   readonly pki?: Pki | undefined;
   readonly kv: Kv;
+  readonly keyFiles: KeyFiles;
   /** Called once the node knows its identity; every call carries `ownInfo()`, of which only the origin may change. */
   readonly peers: (ownInfo: () => NodeInfo) => Peers;
   /** Probes another node's registry port. Without it, an isolated node keeps reporting itself as healthy. */

@@ -174,10 +174,8 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
     clock,
     timers,
     random: systemRandom,
-    disk: data.disk,
-    ...storePorts(store),
+    ...storePorts(data, store),
     ...certificatePorts(config, certificates, grpc),
-    kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
     ...outbound,
@@ -238,8 +236,11 @@ function addressesOf({ listen }: RunConfig, http: Http, peer = "none"): RunningN
   };
 }
 
-function storePorts({ blobStore, diskCache, ownPrefix, sharedBucket, onFailed }: OpenedBlobStore) {
-  return { blobStore, diskCache, ownPrefix, sharedBucket, onBlobStoreFailed: onFailed };
+function storePorts(
+  { disk, kv, keyFiles }: DataDirectory,
+  { blobStore, diskCache, ownPrefix, sharedBucket, onFailed }: OpenedBlobStore,
+) {
+  return { disk, kv, keyFiles, blobStore, diskCache, ownPrefix, sharedBucket, onBlobStoreFailed: onFailed };
 }
 
 function certificatePorts(

@@ -93,6 +93,7 @@ import { expectPushable } from "../registry/policy/upstream-prefixes.ts";
 import { refuseDelete } from "../registry/refuse-delete.ts";
 import { assessLoss } from "../registry/region-loss/assess-loss.ts";
 import { checkImages } from "../registry/region-loss/check-images.ts";
+import { ManageSecrets } from "../registry/secrets/manage-secrets.ts";
 import { PullGate } from "../registry/security/gate/pull-gate.ts";
 import { SearchVulnerabilities } from "../registry/security/search/search-vulnerabilities.ts";
 import { CountReads } from "../registry/traffic/count-reads.ts";
@@ -213,7 +214,7 @@ function basicOperations(parts: Parts) {
   };
 }
 
-function accountOperations({ runtime, members, storage: { metadata }, accounts }: Parts) {
+function accountOperations({ runtime, members, core, storage: { metadata }, accounts }: Parts) {
   runtime.workers.add(new UnlistedNames({ ...runtime, ...members, metadata, accounts }));
   return {
     accounts,
@@ -221,6 +222,8 @@ function accountOperations({ runtime, members, storage: { metadata }, accounts }
     accessRecords: new AccessRecords({ metadata, accounts }),
     listRobotRecords: bind(listRobotRecords, { metadata, accounts }),
     updateRobotRecords: bind(updateRobotRecords, { metadata, accounts }),
+    secrets: core.secrets,
+    manageSecrets: new ManageSecrets({ ...core, accounts }),
     manageGroups: new ManageGroups({ metadata, accounts }),
     manageTeamRobots: new ManageTeamRobots({ ...runtime, metadata, accounts }),
     changePermissions: bind(changePermissions, { ...runtime, ...members, metadata, accounts }),
@@ -258,7 +261,7 @@ function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExc
 function clusterOperations(parts: Parts) {
   const { config, runtime, storage, members, core, accounts, gc, clusterView, startCatchUp, departures } = parts;
   const unapplied = { listUnapplied: bind(listUnapplied, storage) };
-  const changeMember = new ChangeMember({ ...members, accounts, departures, drain: parts.drain });
+  const changeMember = new ChangeMember({ ...core, accounts, departures, drain: parts.drain });
   const manageDrills = new ManageDrills({ ...core, clusterView, drain: parts.drain, drillLeases: parts.drillLeases });
   const anyDrain = { isDrained: (node: NodeId) => parts.drain.isDrained(node) || manageDrills.drains(node) };
   return {
@@ -352,6 +355,7 @@ function policyOperations(parts: Parts) {
     planExports: new PlanExports({
       ...parts.ports,
       ...storage,
+      secrets: core.secrets,
       policy: parts.policy,
       transfers: parts.transfers,
       images: parts.feed.images,

@@ -15,7 +15,8 @@ import { fingerprintSettings } from "../../shared/config/region-settings.ts";
 import { hubRule } from "../../shared/config/sections/edge.ts";
 import { refusesInvitations } from "../../shared/config/sections/tls.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
-import { ADDED_KEYS, type AddedKeys, protocolFor } from "../../shared/policy/added-keys.ts";
+import { ADDED_KEYS, type AddedKeys, latestOf, protocolFor } from "../../shared/policy/added-keys.ts";
+import { secretUsesOf } from "../../shared/policy/secret-uses.ts";
 import { VERSION } from "../../shared/version.ts";
 import { Freeze } from "../cluster/absence/freeze.ts";
 import { Enforcement } from "../cluster/accounts/enforcement.ts";
@@ -87,6 +88,8 @@ import { Retention } from "../cluster/retention/retention.ts";
 import { Workers } from "../cluster/runtime/worker.ts";
 import { SCANNER_FEATURE } from "../cluster/scanning/scan-owner.ts";
 import { VulnerabilityIndex } from "../cluster/scanning/vulnerability-index.ts";
+import { KeyRing } from "../cluster/secrets/key-ring.ts";
+import { openSecretViews, Secrets } from "../cluster/secrets/secrets.ts";
 import { ClusterView } from "../cluster/status/cluster-view.ts";
 import { SyncRules } from "../cluster/sync/sync-rules.ts";
 import { TrafficStore } from "../cluster/traffic/traffic-store.ts";
@@ -232,24 +235,28 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   return { config, isRescue, ports, tunables, runtime, storage, outcomes, restored };
 }
 
-/** Reads the policy and the lists of images in use. */
+/** Reads the policy, the lists of images in use, and the encrypted secrets. */
 async function openRules(lower: Awaited<ReturnType<typeof openStorage>>) {
   const { config, runtime, storage } = lower;
   const policy = await openPolicyView(storage.metadata, runtime.telemetry, config.follow && hubRule(config.follow));
   const inUse = await InUseLists.open(storage.metadata, runtime.clock);
-  return { ...lower, policy, addedKeys: lower.tunables.addedKeys ?? ADDED_KEYS, inUse };
+  const secretViews = await openSecretViews(storage.metadata);
+  return { ...lower, policy, addedKeys: lower.tunables.addedKeys ?? ADDED_KEYS, inUse, secretViews };
 }
 
-/** Returns what this node says of itself in each call. It changes with the origin, the accounts and the policy. */
+/** Returns what this node says of itself in each call. It changes with the origin, the accounts, the secrets and the policy. */
 function handshakeOf(
-  { config, tunables, storage, policy, addedKeys }: Awaited<ReturnType<typeof openRules>>,
+  { config, tunables, storage, policy, addedKeys, secretViews }: Awaited<ReturnType<typeof openRules>>,
   advertise: Advertised,
   enforcement: Enforcement,
 ): () => NodeInfo {
   const inbound = inboundOf(config.peers);
   const announced = { advertise, version: VERSION, ...(inbound !== undefined && { inbound }) };
   return () => {
-    const protocol = protocolFor(policy.current().document, tunables.protocol ?? PROTOCOL, addedKeys);
+    const spoken = tunables.protocol ?? PROTOCOL;
+    // A node of the last release cannot fetch a cluster key.
+    const hasClusterKeys = enforcement.hasProtectedKey || secretViews.values.all().length > 0;
+    const protocol = hasClusterKeys ? latestOf(spoken) : protocolFor(policy.current().document, spoken, addedKeys);
     return enforcement.announce({ ...storage.metadata.self, ...announced, protocol });
   };
 }
@@ -257,8 +264,7 @@ function handshakeOf(
 /** Builds peer discovery, membership and metadata replication. */
 async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, advertise: Advertised) {
   const { config, isRescue, tunables, runtime, storage, policy, inUse, restored } = lower;
-  const { metadata, writeGate, unnamed, floor } = storage;
-  const { join, forceSolo, labels, routes } = config;
+  const [{ metadata, writeGate, unnamed, floor }, { join, forceSolo, labels, routes }] = [storage, config];
   const { auditPeriodMs: periodMs, laneRegistersMax, receivedRate } = tunables;
   const enforcement = await Enforcement.open(config, metadata, restored);
   const ownInfo = handshakeOf(lower, advertise, enforcement);
@@ -279,7 +285,8 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     isShutOut: (node): boolean => isAuthenticated && membership.isEvicted(node),
     isRedundantSeed: (seed): boolean => members.knownSeeds.isRedundant(seed),
   });
-  policy.onChange(() => directory.updateHandshake(ownInfo()));
+  const updateHandshake = (): void => directory.updateHandshake(ownInfo());
+  for (const source of [policy, enforcement.keys, lower.secretViews.values]) source.onChange(updateHandshake);
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
   const memberInfo = { ownInfo, labels, features: [...upgraded, ...configuredFeatures(config)] };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
@@ -289,7 +296,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   warnOfSharedRegistry({ ...runtime, directory, config });
   watchQuarantine({ ...runtime, metadata });
   const onNewOrigin = (): void => {
-    directory.updateHandshake(ownInfo());
+    updateHandshake();
     membership.announceSelf();
     replicate.rotateOrigin();
   };
@@ -308,7 +315,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     ...lower,
     ports,
     members,
-    core: { ...runtime, ...storage, ...members, policy, inUse },
+    core: { ...runtime, ...storage, ...members, policy, inUse, ...(await openSecrets(lower, members, enforcement)) },
     ownInfo,
     access: { enforcement, untrustedNodes, restored },
     newNode,
@@ -327,6 +334,18 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     region: await openRegion({ ...runtime, ...members, metadata, policy, newNode, isRescue, watchClock }),
     pushes: new ActivePushes({ ...runtime, ...members, metadata, unnamed, config }),
   };
+}
+
+/** Builds the cluster's keys and secrets. A section that can name a secret adds its uses here. */
+async function openSecrets(
+  { isRescue, ports, runtime, storage, policy, secretViews }: Awaited<ReturnType<typeof openRules>>,
+  members: Awaited<ReturnType<typeof openMembers>>,
+  enforcement: Enforcement,
+) {
+  const ringDeps = { ...runtime, ...members, keyFiles: ports.keyFiles, isRescue };
+  const keyRing = await KeyRing.open(ringDeps, [enforcement.keys, secretViews.values]);
+  const uses = () => secretUsesOf(policy.current());
+  return { keyRing, secrets: new Secrets({ ...runtime, ...storage, keyRing, uses }, secretViews) };
 }
 
 /** Builds what tells how each member can be reached, what is kept for absent ones, and who owns this prefix. */
@@ -360,6 +379,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     ownInfo,
     httpFetch,
     watchClock,
+    isRescue,
   });
   addFinishRestore({ ...core, ...access, signingKeys: accounts.signingKeys });
   const upstreamAccess = new UpstreamAccess({ ...core, isRescue, upstreams });
@@ -482,6 +502,9 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const followDeps = { ...cacheDeps, upstreamBlocks, desiredStateCache: new DesiredStateCache(cacheDeps) };
   const follow = new Follow({ ...followDeps, arrivals, hubUpstreams, deltaCopies, watchDisk, startCatchUp });
   sync.add(follow);
+  core.secrets.onValueChanged((name) => {
+    if (policy.current().upstreams.some(({ credentialsSecret }) => credentialsSecret === name)) follow.compareAll();
+  });
   const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !isRescue;
   const upstreamCache = new UpstreamCache({ ...cacheDeps, upstreamBlocks, gate, firstScans });
   const { manifests: cachedManifests, evidence } = upstreamCache;
@@ -524,6 +547,7 @@ function createClusterView(lower: ReturnType<typeof withDeltas>, { gate, alerts 
       ...(ports.tunnels === undefined ? [] : [ports.tunnels]),
       members.prefixOwner,
       lower.watchClock,
+      core.secrets,
       alerts,
     ],
     certificates: lower.enrollment?.certificates ?? ports.certificates,

@@ -12,6 +12,8 @@ import type { AwaitWritesRequest as _meridian_v1_AwaitWritesRequest, AwaitWrites
 import type { Chain as _meridian_v1_Chain, Chain__Output as _meridian_v1_Chain__Output } from './meridian/v1/Chain.ts';
 import type { ClaimFrame as _meridian_v1_ClaimFrame, ClaimFrame__Output as _meridian_v1_ClaimFrame__Output } from './meridian/v1/ClaimFrame.ts';
 import type { ClaimRequest as _meridian_v1_ClaimRequest, ClaimRequest__Output as _meridian_v1_ClaimRequest__Output } from './meridian/v1/ClaimRequest.ts';
+import type { ClusterKeysAnswer as _meridian_v1_ClusterKeysAnswer, ClusterKeysAnswer__Output as _meridian_v1_ClusterKeysAnswer__Output } from './meridian/v1/ClusterKeysAnswer.ts';
+import type { ClusterKeysRequest as _meridian_v1_ClusterKeysRequest, ClusterKeysRequest__Output as _meridian_v1_ClusterKeysRequest__Output } from './meridian/v1/ClusterKeysRequest.ts';
 import type { Credit as _meridian_v1_Credit, Credit__Output as _meridian_v1_Credit__Output } from './meridian/v1/Credit.ts';
 import type { DemandRequest as _meridian_v1_DemandRequest, DemandRequest__Output as _meridian_v1_DemandRequest__Output } from './meridian/v1/DemandRequest.ts';
 import type { DemandResponse as _meridian_v1_DemandResponse, DemandResponse__Output as _meridian_v1_DemandResponse__Output } from './meridian/v1/DemandResponse.ts';
@@ -74,6 +76,8 @@ export interface ProtoGrpcType {
       Chain: MessageTypeDefinition<_meridian_v1_Chain, _meridian_v1_Chain__Output>
       ClaimFrame: MessageTypeDefinition<_meridian_v1_ClaimFrame, _meridian_v1_ClaimFrame__Output>
       ClaimRequest: MessageTypeDefinition<_meridian_v1_ClaimRequest, _meridian_v1_ClaimRequest__Output>
+      ClusterKeysAnswer: MessageTypeDefinition<_meridian_v1_ClusterKeysAnswer, _meridian_v1_ClusterKeysAnswer__Output>
+      ClusterKeysRequest: MessageTypeDefinition<_meridian_v1_ClusterKeysRequest, _meridian_v1_ClusterKeysRequest__Output>
       Credit: MessageTypeDefinition<_meridian_v1_Credit, _meridian_v1_Credit__Output>
       DemandRequest: MessageTypeDefinition<_meridian_v1_DemandRequest, _meridian_v1_DemandRequest__Output>
       DemandResponse: MessageTypeDefinition<_meridian_v1_DemandResponse, _meridian_v1_DemandResponse__Output>

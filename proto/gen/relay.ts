@@ -21,6 +21,8 @@ import type { CheckedPart as _meridian_v1_CheckedPart, CheckedPart__Output as _m
 import type { Chunk as _meridian_v1_Chunk, Chunk__Output as _meridian_v1_Chunk__Output } from './meridian/v1/Chunk.ts';
 import type { ClaimFrame as _meridian_v1_ClaimFrame, ClaimFrame__Output as _meridian_v1_ClaimFrame__Output } from './meridian/v1/ClaimFrame.ts';
 import type { ClaimRequest as _meridian_v1_ClaimRequest, ClaimRequest__Output as _meridian_v1_ClaimRequest__Output } from './meridian/v1/ClaimRequest.ts';
+import type { ClusterKeysAnswer as _meridian_v1_ClusterKeysAnswer, ClusterKeysAnswer__Output as _meridian_v1_ClusterKeysAnswer__Output } from './meridian/v1/ClusterKeysAnswer.ts';
+import type { ClusterKeysRequest as _meridian_v1_ClusterKeysRequest, ClusterKeysRequest__Output as _meridian_v1_ClusterKeysRequest__Output } from './meridian/v1/ClusterKeysRequest.ts';
 import type { CollectAnswer as _meridian_v1_CollectAnswer, CollectAnswer__Output as _meridian_v1_CollectAnswer__Output } from './meridian/v1/CollectAnswer.ts';
 import type { CollectRequest as _meridian_v1_CollectRequest, CollectRequest__Output as _meridian_v1_CollectRequest__Output } from './meridian/v1/CollectRequest.ts';
 import type { CompareAnswer as _meridian_v1_CompareAnswer, CompareAnswer__Output as _meridian_v1_CompareAnswer__Output } from './meridian/v1/CompareAnswer.ts';
@@ -157,6 +159,8 @@ export interface ProtoGrpcType {
       Chunk: MessageTypeDefinition<_meridian_v1_Chunk, _meridian_v1_Chunk__Output>
       ClaimFrame: MessageTypeDefinition<_meridian_v1_ClaimFrame, _meridian_v1_ClaimFrame__Output>
       ClaimRequest: MessageTypeDefinition<_meridian_v1_ClaimRequest, _meridian_v1_ClaimRequest__Output>
+      ClusterKeysAnswer: MessageTypeDefinition<_meridian_v1_ClusterKeysAnswer, _meridian_v1_ClusterKeysAnswer__Output>
+      ClusterKeysRequest: MessageTypeDefinition<_meridian_v1_ClusterKeysRequest, _meridian_v1_ClusterKeysRequest__Output>
       CollectAnswer: MessageTypeDefinition<_meridian_v1_CollectAnswer, _meridian_v1_CollectAnswer__Output>
       CollectRequest: MessageTypeDefinition<_meridian_v1_CollectRequest, _meridian_v1_CollectRequest__Output>
       CompareAnswer: MessageTypeDefinition<_meridian_v1_CompareAnswer, _meridian_v1_CompareAnswer__Output>

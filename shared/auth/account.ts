@@ -65,8 +65,27 @@ export type Providers = Static<typeof PROVIDER>;
 /** The accounts that a node's configuration adds, under the node's name. */
 export const PROVIDERS = defineCollection("auth/providers", PROVIDER);
 
-const KEY = Type.Object({ id: Type.String(), secret: Type.String(), excludes: Type.Optional(KEY_EXCLUSIONS) });
-export type SigningKey = Static<typeof KEY>;
+const KEY = Type.Object({
+  id: Type.String(),
+  /** Only a plain key has this. 0.8.0 requires it, and so verifies nothing with a protected key. */
+  secret: Type.Optional(Type.String()),
+  /** Only a protected key has this: the ID of the cluster key that is its secret. */
+  clusterKey: Type.Optional(Type.String()),
+  excludes: Type.Optional(KEY_EXCLUSIONS),
+  /** The IDs of replaced keys whose known tokens stay valid: see `known-tokens.ts`. */
+  keeps: Type.Optional(Type.Array(Type.String())),
+  /** The members that had left when the key was made, each with its incarnation. */
+  departed: Type.Optional(Type.Record(Type.String(), Type.Number())),
+});
+export type StoredSigningKey = Static<typeof KEY>;
+/** A key that this node can sign and verify with. */
+export type SigningKey = Pick<StoredSigningKey, "id" | "excludes"> & { readonly secret: string };
+
+/** Whether the key's secret is outside the metadata, and so in no backup. */
+export function isProtected(key: StoredSigningKey | undefined): key is StoredSigningKey & { clusterKey: string } {
+  return key?.clusterKey !== undefined;
+}
+
 /** One document, whose existence means that accounts are on. All its concurrent versions verify tokens. */
 export const SIGNING_KEYS = defineCollection("auth/keys", KEY);
 export const SIGNING_KEY_NAME = "current";

@@ -42,7 +42,8 @@ export function signJwt(claims: object, expiresMs: number, { keys: [key], cluste
 }
 
 /** Returns `undefined` for any token that is not valid. */
-export function verifyJwt(token: string, { keys, cluster, nowMs }: TokenContext): VerifiedJwt | undefined {
+export function verifyJwt(token: string, context: TokenContext): VerifiedJwt | undefined {
+  const { keys } = context;
   const [head = "", body = "", signature = "", ...extra] = token.split(".");
   const header = decode(head);
   const key = extra.length === 0 && Check(HEADER, header) ? keys.find(({ id }) => id === header.kid) : undefined;
@@ -50,12 +51,27 @@ export function verifyJwt(token: string, { keys, cluster, nowMs }: TokenContext)
   // Compared as text: decoders ignore the spare bits of the last character, which would make tokens malleable.
   const [given, expected] = [Buffer.from(signature), Buffer.from(signatureOf(`${head}.${body}`, key))];
   if (given.length !== expected.length || !timingSafeEqual(given, expected)) return undefined;
+  return checkClaims(body, key.id, context);
+}
+
+/** Like `verifyJwt`, for a token whose key is gone. `isGenuine` must recognize its whole text, in place of the signature. */
+export async function verifyJwtBy(
+  isGenuine: (keyId: string) => Promise<boolean>,
+  token: string,
+  context: TokenContext,
+): Promise<VerifiedJwt | undefined> {
+  const [head = "", body = ""] = token.split(".");
+  const header = decode(head);
+  return Check(HEADER, header) && (await isGenuine(header.kid)) ? checkClaims(body, header.kid, context) : undefined;
+}
+
+function checkClaims(body: string, keyId: string, { cluster, nowMs }: TokenContext): VerifiedJwt | undefined {
   const claims = decode(body);
   if (!Check(CLAIMS, claims) || claims.aud !== cluster) return undefined;
   if (claims.exp * 1000 <= nowMs || (claims.nbf ?? 0) * 1000 > nowMs) return undefined;
   // A token from a clock that was ahead would otherwise be valid for as much longer.
   if (isFutureDated((claims.iat ?? 0) * 1000, nowMs)) return undefined;
-  return { claims, keyId: key.id, expiresMs: claims.exp * 1000 };
+  return { claims, keyId, expiresMs: claims.exp * 1000 };
 }
 
 function signatureOf(signed: string, { secret }: SigningKey): string {

@@ -31,8 +31,18 @@ export function haveDifferentExclusions(keys: readonly Key[]): boolean {
   return new Set(keys.map((key) => JSON.stringify(exclusionsOf([key])))).size > 1;
 }
 
+/** Returns the names of the machines that `all` excludes, and `known` does not. */
+export function machinesNotIn(all: KeyExclusions, known: KeyExclusions): readonly string[] {
+  const added = (kind: keyof KeyExclusions): readonly string[] =>
+    Object.entries(all[kind]).flatMap(([name, value]) =>
+      Object.hasOwn(known[kind], name) && (known[kind][name] ?? 0) >= value ? [] : name,
+    );
+  // The name of a member key begins with that of its node.
+  return [...new Set([...added("evictions"), ...added("memberKeys").map((name) => name.split(" ")[0] ?? name)])];
+}
+
 /** The result is sorted, so that equal content has equal JSON. */
-function highestByName(records: readonly Record<string, number>[]): Record<string, number> {
+export function highestByName(records: readonly Record<string, number>[]): Record<string, number> {
   const highest = new Map<string, number>();
   for (const [name, value] of records.flatMap((record) => Object.entries(record))) {
     highest.set(name, Math.max(value, highest.get(name) ?? value));

@@ -7,7 +7,8 @@
 import { hash } from "node:crypto";
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";
-import type { SigningKey } from "./account.ts";
+import type { StoredSigningKey } from "./account.ts";
+import { honouredKeyIds } from "./known-tokens.ts";
 import { SSO_ID_LENGTH } from "./person-name.ts";
 import { hasSeenAll } from "./removal.ts";
 
@@ -55,13 +56,17 @@ export function confirmationId(request: string): string {
 }
 
 /** Returns the logins that a password or token can be used with. */
-export function usableLogins({ logins }: Person, keys: readonly SigningKey[], nowMs: number): readonly SsoLogin[] {
+export function usableLogins(
+  { logins }: Person,
+  keys: readonly StoredSigningKey[],
+  nowMs: number,
+): readonly SsoLogin[] {
   return logins.filter(
     ({ id, isEnded, expiresMs, keyId }) =>
       isEnded !== true &&
       nowMs < expiresMs &&
       !id.startsWith(confirmationId("")) &&
-      keys.some((key) => key.id === keyId),
+      honouredKeyIds(keys).includes(keyId),
   );
 }
 

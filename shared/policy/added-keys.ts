@@ -15,6 +15,8 @@ export type AddedKeys = Readonly<Record<string, (document: PolicyDocument) => bo
 
 export const ADDED_KEYS: AddedKeys = {
   "immutable[].expirable": ({ immutable = [] }) => immutable.some(({ expirable }) => expirable !== undefined),
+  "upstreams[].credentialsSecret": ({ upstreams = [] }) => upstreams.some((rule) => "credentialsSecret" in rule),
+  "exports[].credentialsSecret": ({ exports = [] }) => exports.some((rule) => "credentialsSecret" in rule),
 };
 
 export function addedKeysIn(document: PolicyDocument, added: AddedKeys): readonly string[] {
@@ -26,6 +28,10 @@ export function addedKeysIn(document: PolicyDocument, added: AddedKeys): readonl
  * enforce an earlier policy, and so could replace an immutable tag.
  */
 export function protocolFor(document: PolicyDocument, spoken: ProtocolRange, added: AddedKeys): ProtocolRange {
-  if (addedKeysIn(document, added).length === 0) return spoken;
+  return addedKeysIn(document, added).length === 0 ? spoken : latestOf(spoken);
+}
+
+/** Narrows the versions that a node offers, so that no node of the last release can join it. */
+export function latestOf(spoken: ProtocolRange): ProtocolRange {
   return { ...spoken, min: Math.max(spoken.min, Math.min(spoken.max, PROTOCOL_VERSION_MAX)) };
 }

@@ -1,8 +1,16 @@
 /** The gate's upgrade from the last release. `upgrade.test.ts` adds a third region, edges, exports and rollbacks. */
-import { readdir, readFile } from "node:fs/promises";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { glob, readdir, readFile } from "node:fs/promises";
+import type { IncomingMessage } from "node:http";
+import { get } from "node:https";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import type { Scope } from "../../nodes/http/auth/scope.ts";
 import type { ClusterJson } from "../../shared/api/cluster.ts";
+import type { SigningKey } from "../../shared/auth/account.ts";
+import { signJwt } from "../../shared/auth/cluster-jwt.ts";
+import { hashSecret } from "../../shared/auth/secret-hash.ts";
 import { VERSION } from "../../shared/version.ts";
 import { type } from "../support/clients/cli-session.ts";
 import { LAST_RELEASE, LAST_RELEASE_MARKED, unpackRelease } from "../support/deploy/release.ts";
@@ -94,6 +102,31 @@ test("two nodes with accounts and TLS are upgraded in turn under load, and lose 
     await Promise.all([load(), restart().finally(() => done.abort())]);
   }
 
+  /** Returns the status of a request with a bearer token at each node. */
+  async function statusesFor(token: string, path: string): Promise<readonly (number | undefined)[]> {
+    const ca = await readFile(setup.caFile);
+    return await Array.fromAsync(nodes, async ({ listen }) => {
+      const request = get(`https://${listen.registry}${path}`, { ca, headers: { authorization: `Bearer ${token}` } });
+      const [response]: IncomingMessage[] = await once(request, "response");
+      response?.resume();
+      return response?.statusCode;
+    });
+  }
+
+  /** Takes a backup, and returns the signing keys that can be read from it. */
+  async function keysInBackup(name: string): Promise<readonly SigningKey[]> {
+    await meridian("admin", eu, `backup ${root}/${name} --held-only`);
+    const [file = ""] = await Array.fromAsync(glob(join(root, name, "snapshots/*.metadata")));
+    const found = (await readFile(file, "latin1")).matchAll(/\{"id":"([\w-]+)","secret":"([\w-]+)"/g);
+    return Array.from(found, ([, id = "", secret = ""]) => ({ id, secret }));
+  }
+
+  /** Signs a token of the robot, as anybody with the key could. With `access`, it is like that of a push or pull. */
+  function tokenSignedWith(keys: readonly SigningKey[], robotToken: string, access?: readonly Scope[]): string {
+    const claims = { sub: "ci", cred: hashSecret(hashSecret(robotToken)), jti: randomUUID(), access };
+    return signJwt(claims, Date.now() + 3_000_000, { keys, cluster: "meridian", nowMs: Date.now() });
+  }
+
   await setup.startMembers();
   const password = await readFile(setup.passwordFile, "utf8");
   for (const node of nodes) await meridian("admin", node, "login -u admin --password-stdin", password);
@@ -108,13 +141,27 @@ test("two nodes with accounts and TLS are upgraded in turn under load, and lose 
   await expectVersions(LAST_RELEASE_MARKED, LAST_RELEASE_MARKED);
   await releaseAtBoth();
 
+  const oldKeys = await keysInBackup("old-backup");
+  const [tags, scopes] = ["/v2/team/app/tags/list", [{ type: "repository", name: "team/app", actions: ["pull"] }]];
   await upgrade(eu, us);
   await expectVersions(VERSION, LAST_RELEASE_MARKED);
   await meridian("admin", eu, "verify --timeout 1m");
   await releaseAtBoth();
+  await expect(meridian("admin", eu, "secret set hub", "value")).rejects.toThrow("us-1 cannot read secrets yet");
+  const [running, unscoped] = [tokenSignedWith(oldKeys, token, scopes), tokenSignedWith(oldKeys, token)];
+  for (const one of [running, unscoped]) expect(await statusesFor(one, tags)).toEqual([200, 200]);
   await upgrade(us, eu);
   await expectVersions(VERSION, VERSION);
 
+  await expect.poll(async () => await statusesFor(unscoped, tags), POLL).toEqual([401, 401]);
+  expect(await statusesFor(tokenSignedWith(oldKeys, token, scopes), tags)).toEqual([401, 401]);
+  // A push or pull that was running goes on, also at the node that has restarted since.
+  expect(await statusesFor(running, tags)).toEqual([200, 200]);
+  expect(await meridian("admin", us, "audit --action key")).toContain("every member is upgraded");
+  const inNewBackup = await keysInBackup("new-backup");
+  expect(inNewBackup.filter(({ id }) => oldKeys.every((key) => key.id !== id))).toEqual([]);
+  await meridian("admin", us, "secret set hub", "value");
+  expect(await meridian("admin", eu, "secret list")).toMatch(/^hub +ok /m);
   await meridian("admin", eu, "verify --deep --timeout 1m");
   const [release = ""] = pushed.keys().filter((image) => image.startsWith("team/app:v"));
   for (const node of nodes) {

@@ -20,6 +20,7 @@ import {
   SIGNING_KEY_NAME,
   type SigningKey,
   type StoredAccount,
+  type StoredSigningKey,
 } from "../../../shared/auth/account.ts";
 import { groupIn } from "../../../shared/auth/group.ts";
 import { brokenUsersRecord, type Htpasswd, htpasswdNames } from "../../../shared/auth/htpasswd.ts";
@@ -48,10 +49,12 @@ import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
 import { type ClusterDocument, type DocumentVersion, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
+import type { Random } from "../../ports/random.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 import { formerMembers } from "../membership/other-members.ts";
+import type { KeyRing } from "../secrets/key-ring.ts";
 import type { Enforcement } from "./enforcement.ts";
 import {
   allGroups,
@@ -62,6 +65,7 @@ import {
   localGroup,
   localGroups,
 } from "./groups.ts";
+import { ReadableKeys } from "./readable-keys.ts";
 
 /** One way to log in as an account. */
 export type Credential = {
@@ -97,6 +101,8 @@ export type AccountSnapshot = {
   readonly people: ReadonlyMap<string, Person>;
   /** The keys that verify tokens. The first one signs new tokens. */
   readonly keys: readonly SigningKey[];
+  /** The records of those keys, and of the ones that this node cannot read. */
+  readonly keyRecords: readonly StoredSigningKey[];
 };
 
 /** The contents of the files that the `auth` section of the configuration names. */
@@ -112,6 +118,9 @@ type Deps = {
   readonly config: Pick<NodeConfig, "auth">;
   readonly enforcement: Pick<Enforcement, "domain" | "onDomainChanged">;
   readonly metadata: Metadata;
+  readonly keyRing: Pick<KeyRing, "get" | "onChange">;
+  readonly random: Random;
+  readonly isRescue: boolean;
   readonly membership: Pick<Membership, "members" | "onChanged">;
 };
 
@@ -124,12 +133,13 @@ type Views = GroupViews & {
   readonly retired: DocumentView<object>;
   readonly droppedNames: DocumentView<object>;
   readonly admissions: DocumentView<Admitted>;
-  readonly keys: DocumentView<SigningKey>;
+  readonly keys: DocumentView<StoredSigningKey>;
 };
 
 export class AccountDirectory {
   readonly #deps: Deps;
   readonly #views: Views;
+  readonly #readableKeys: ReadableKeys;
   readonly #issuerKeys = new Map<string, readonly IssuerKey[]>();
   readonly #invalidated = new Listeners();
   #files: AuthFiles = { adminPassword: undefined, htpasswd: [] };
@@ -140,8 +150,10 @@ export class AccountDirectory {
   private constructor(deps: Deps, views: Views) {
     this.#deps = deps;
     this.#views = views;
+    this.#readableKeys = new ReadableKeys(deps);
     const invalidate = (): void => this.#invalidate();
     for (const view of Object.values(views)) view.onChange(invalidate);
+    deps.keyRing.onChange(invalidate);
     deps.membership.onChanged(invalidate);
     deps.enforcement.onDomainChanged(invalidate);
   }
@@ -440,6 +452,7 @@ export class AccountDirectory {
     const accountOf = (name: string): StoredAccount | undefined => teamRobots.get(name)?.latest ?? this.#account(name);
     const byName = Map.groupBy(credentials, ({ name }) => name);
     const local = localGroups(this.#views, accountOf);
+    const keyRecords = this.#domainVersions(keys.get(SIGNING_KEY_NAME)).flatMap(({ value }) => value ?? []);
     let groups: AccountSnapshot["groups"] | undefined;
     return {
       credentials,
@@ -452,7 +465,8 @@ export class AccountDirectory {
       },
       teamRobots,
       people,
-      keys: this.#domainVersions(keys.get(SIGNING_KEY_NAME)).flatMap(({ value }) => value ?? []),
+      keys: this.#readableKeys.of(keyRecords),
+      keyRecords,
     };
   }
 

@@ -11,7 +11,15 @@
  * node never serves images that it receives ahead of the key.
  */
 
-import { ACCOUNTS, ADMIN, AUDIT_LOG, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
+import {
+  ACCOUNTS,
+  ADMIN,
+  AUDIT_LOG,
+  isProtected,
+  SIGNING_KEY_NAME,
+  SIGNING_KEYS,
+  type StoredSigningKey,
+} from "../../../shared/auth/account.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
 import { Listeners } from "../../../shared/collections/listeners.ts";
@@ -31,7 +39,7 @@ type Restored = Pick<RestoredNode, "isWaiting">;
 type State = { readonly phase: AccountsPhase; readonly domain: string };
 
 export class Enforcement {
-  readonly keys: DocumentView<SigningKey>;
+  readonly keys: DocumentView<StoredSigningKey>;
   readonly #metadata: Metadata;
   readonly #restored: Restored;
   readonly #turnedOn = new AbortController();
@@ -41,7 +49,7 @@ export class Enforcement {
   #stored: State | undefined;
   #hasLeftDomain = false;
 
-  private constructor(metadata: Metadata, keys: DocumentView<SigningKey>, state: State, restored: Restored) {
+  private constructor(metadata: Metadata, keys: DocumentView<StoredSigningKey>, state: State, restored: Restored) {
     this.#metadata = metadata;
     this.#restored = restored;
     this.keys = keys;
@@ -69,6 +77,15 @@ export class Enforcement {
   /** The phase apart from the wait after a restore, during which the node keeps its accounts and its trust domain. */
   get storedPhase(): AccountsPhase {
     return this.#state.phase === "off" && this.turnedOn.aborted ? "pending" : this.#state.phase;
+  }
+
+  /** Unlike `AuditLog.isWritable`, this holds also if the write would begin a new origin, as it may while a member is down. */
+  get canWrite(): boolean {
+    return this.phase === "ready" && this.#metadata.writeGate.isOpen && this.#metadata.fenceReason() === undefined;
+  }
+
+  get hasProtectedKey(): boolean {
+    return this.keys.get(SIGNING_KEY_NAME)?.versions.some(({ value }) => isProtected(value)) === true;
   }
 
   get domain(): string {

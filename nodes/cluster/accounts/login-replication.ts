@@ -14,8 +14,10 @@ import { hasReceived } from "../membership/has-received.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { KeyRing } from "../secrets/key-ring.ts";
 import type { AccountDirectory, AccountSnapshot } from "./account-directory.ts";
 import type { AuditLog } from "./audit-log.ts";
+import type { Enforcement } from "./enforcement.ts";
 
 /** The worker of `../accounts.ts` publishes this node's htpasswd users and OIDC rules once a second. */
 const PUBLICATION_WAIT_MS = 1_500;
@@ -28,6 +30,8 @@ type Deps = Pick<Ports, "clock" | "timers"> & {
   readonly directory: Pick<PeerDirectory, "peer" | "peers">;
   readonly membership: Pick<Membership, "members">;
   readonly accounts: Pick<AccountDirectory, "current" | "unpublishedProviders" | "onChange">;
+  readonly enforcement: Pick<Enforcement, "keys">;
+  readonly keyRing: Pick<KeyRing, "awaitStored">;
   readonly auditLog: Pick<AuditLog, "isWritable">;
 };
 
@@ -37,10 +41,14 @@ type Change = { readonly dot: Dot; readonly appliedMs: number; delivery?: Promis
 export class LoginReplication {
   readonly #deps: Deps;
   readonly #latestChanges = new Map<Origin, Change>();
+  #keyChangedMs = Number.NEGATIVE_INFINITY;
   #publication: { readonly of: AccountSnapshot; readonly ended: Promise<void> } | undefined;
 
   constructor(deps: Deps) {
     this.#deps = deps;
+    deps.enforcement.keys.onChange(() => {
+      this.#keyChangedMs = deps.clock.monotonicMs();
+    });
     deps.accounts.onChange((dot) => {
       if (dot.seq <= (this.#latestChanges.get(dot.origin)?.dot.seq ?? 0)) return;
       this.#latestChanges.set(dot.origin, { dot, appliedMs: deps.clock.monotonicMs() });
@@ -82,6 +90,15 @@ export class LoginReplication {
     const awaited = otherMembers(directory, membership).filter(
       ({ node, region }) => !dead.has(node) && (isOwn || region === metadata.self.region),
     );
-    await Promise.all(awaited.map(async ({ node }) => await hasReceived(timers, directory.peer(node), dots)));
+    const { accounts, clock, keyRing } = this.#deps;
+    const isKeyNew = clock.monotonicMs() - this.#keyChangedMs <= RECENT_MS;
+    const newKeys = isKeyNew ? accounts.current.keyRecords.flatMap(({ clusterKey }) => clusterKey ?? []) : [];
+    await Promise.all(
+      awaited.map(async ({ node }) => {
+        // A peer fetches a protected key once it has the record.
+        const hasRecords = await hasReceived(timers, directory.peer(node), dots);
+        if (hasRecords) await keyRing.awaitStored(directory.peer(node), newKeys);
+      }),
+    );
   }
 }

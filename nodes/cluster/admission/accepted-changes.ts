@@ -6,8 +6,10 @@ import { ACCOUNTS, AUDIT_LOG, GRANTS, IMAGE_AUDIT_LOG, PROVIDERS, SIGNING_KEYS }
 import { ENDED_TOKENS } from "../../../shared/auth/ended-tokens.ts";
 import { MEMBER_KEYS } from "../../../shared/auth/enrollment.ts";
 import { FAILED_LOGINS } from "../../../shared/auth/failed-logins.ts";
+import { KNOWN_TOKENS } from "../../../shared/auth/known-tokens.ts";
 import { GROUP_MEMBERS, GROUPS } from "../../../shared/auth/local-group.ts";
 import { DROPPED_NAMES, NAME_REMOVALS, REMOVALS, RETIRED_CREDENTIALS } from "../../../shared/auth/removal.ts";
+import { SECRETS, STOLEN_MACHINES } from "../../../shared/auth/secret.ts";
 import { TEAM_ROBOTS } from "../../../shared/auth/team-robot.ts";
 import { ADMISSIONS, DOMAINS, type Evictions } from "../../../shared/auth/trust-domain.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
@@ -33,11 +35,13 @@ import type { PullFrame } from "../../ports/peers.ts";
 const IGNORED_COLLECTIONS = new Set(
   [
     SIGNING_KEYS,
+    STOLEN_MACHINES,
     PROVIDERS,
     RETIRED_CREDENTIALS,
     DROPPED_NAMES,
     NAME_REMOVALS,
     ENDED_TOKENS,
+    KNOWN_TOKENS,
     DOMAINS,
     ADMISSIONS,
     FAILED_LOGINS,
@@ -56,10 +60,9 @@ const IGNORED_COLLECTIONS = new Set(
 );
 const IGNORED_ACTIONS = new Set(["member.join", "member.admit", "providers.change", "backup.start"]);
 const AUDITED_ACTIONS = new Set(
-  [ACCOUNTS, TEAM_ROBOTS, GROUPS, GROUP_MEMBERS, GRANTS, REMOVALS, FILE_ENTRIES, FILE_ROBOTS].flatMap(({ name }) => [
-    `${name}.set`,
-    `${name}.delete`,
-  ]),
+  [ACCOUNTS, TEAM_ROBOTS, GROUPS, GROUP_MEMBERS, GRANTS, REMOVALS, FILE_ENTRIES, FILE_ROBOTS, SECRETS].flatMap(
+    ({ name }) => [`${name}.set`, `${name}.delete`],
+  ),
 );
 
 const UNREADABLE: AcceptedChange = { action: "unknown", subject: "a change that this version cannot read" };

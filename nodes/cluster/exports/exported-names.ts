@@ -4,17 +4,18 @@ import { type ExportRule, exportedName } from "../../../shared/policy/sections/e
 import type { ExportTarget } from "../../ports/export-targets.ts";
 import type { ImageRoot } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { loginOf, type SecretValues } from "../secrets/registry-login.ts";
 import { ExportFailure } from "./export-failure.ts";
 
 /** Detects an export loop: registries that export to each other under a prefix add it again on every round. */
 const REPEATED_PREFIX = /(?:^|\/)((?:[^/]+\/)+)\1\1/;
 
-/** @throws {ExportFailure} */
-export function targetFor(rule: ExportRule, repo: RepositoryName): ExportTarget {
+/** @throws {ExportFailure} or, without the rule's secret, {UpstreamError} */
+export function targetFor(rule: ExportRule, repo: RepositoryName, secrets: SecretValues): ExportTarget {
   const remote = exportedName(rule, repo);
   if (remote === undefined) throw new ExportFailure("blocked", "stripPrefix leaves nothing of its name", "repository");
   if (!isRepositoryName(remote)) throw new ExportFailure("invalid", "its name would be too long", "repository");
-  if (!REPEATED_PREFIX.test(remote)) return { url: new URL(rule.to).origin, remote };
+  if (!REPEATED_PREFIX.test(remote)) return { url: new URL(rule.to).origin, remote, ...loginOf(secrets, rule) };
   const message = "its name repeats a path, so copies seem to come back from the target; narrow the rule's match";
   throw new ExportFailure("blocked", message, "repository");
 }

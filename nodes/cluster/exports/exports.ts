@@ -25,6 +25,7 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
+import type { Secrets } from "../secrets/secrets.ts";
 import type { SyncWork } from "../sync/sync-work.ts";
 import { ExportBacklog, type ExportReason, type QueuedImage } from "./export-backlog.ts";
 import { toExportFailure } from "./export-failure.ts";
@@ -41,6 +42,7 @@ const DEFER_DELAY = { leastMs: 1_000, spreadMs: 4_000 };
 type ExportsDeps = Omit<ImageExportDeps, "images" | "targets" | "tagLocks" | "unreachable"> &
   Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "exportTargets"> & {
     readonly feed: ImageFeed;
+    readonly secrets: Pick<Secrets, "onValueChanged">;
     readonly workers: Workers;
     readonly directory: PeerDirectory;
     readonly membership: Membership;
@@ -84,6 +86,9 @@ export class Exports implements SyncWork {
     this.#applyPolicy();
     for (const job of this.#jobs) [job.isResyncing, job.checkedAtMs] = [false, this.#subscription.cursor.sweptAtMs];
     deps.policy.onChange(() => this.#applyPolicy());
+    deps.secrets.onValueChanged((name) => {
+      for (const { rule, backlog } of this.#jobs) if (rule.credentialsSecret === name) backlog.retryAll();
+    });
     deps.workers.add(this.#subscription);
     deps.workers.add({
       name: "exports",

@@ -41,6 +41,7 @@ import {
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { readBarrier, type SyncBarrierDeps } from "../replication/sync-barrier.ts";
 import { BlobContent } from "../scanning/blob-content.ts";
+import type { SecretValues } from "../secrets/registry-login.ts";
 import type { Transfers } from "../transfer/transfers.ts";
 import { combineFailures, ExportFailure, ScanPending, TagConflicts, toExportFailure } from "./export-failure.ts";
 import { referencesFor, targetFor } from "./exported-names.ts";
@@ -72,6 +73,7 @@ export type ImageExportDeps = SyncBarrierDeps & {
   readonly cachedManifests: { ensure(from: UpstreamRepository, reference: Reference): Promise<unknown> };
   readonly evidence: { fetchSignaturesOf(from: UpstreamRepository, subject: Digest): Promise<readonly Error[]> };
   readonly targets: ExportTargets;
+  readonly secrets: SecretValues;
   readonly tagLocks: TagLocks;
   readonly unreachable: UnreachableMembers;
 };
@@ -116,7 +118,7 @@ export class ImageExport {
   }
 
   get #target(): ExportTarget {
-    return targetFor(this.#rule, this.#image.repo);
+    return targetFor(this.#rule, this.#image.repo, this.#deps.secrets);
   }
 
   /** A refused tag or attachment does not stop the others. @throws an error for `toExportFailure` to classify. */

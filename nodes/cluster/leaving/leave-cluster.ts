@@ -29,6 +29,7 @@ import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.
 import { areHistoriesHandedOver } from "../replication/copy-histories.ts";
 import { syncBarrier } from "../replication/sync-barrier.ts";
 import { unlessAborted, withTimeout } from "../runtime/deadline.ts";
+import type { KeyRing } from "../secrets/key-ring.ts";
 import { HandOverBlobs } from "./hand-over-blobs.ts";
 import { HandOverPolicy, type HandOverPolicyDeps } from "./hand-over-policy.ts";
 
@@ -42,6 +43,7 @@ const NO_PEERS_MESSAGE = "no other node can be reached";
 export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> &
   Pick<Ports, "clock" | "timers"> & {
     readonly metadata: Metadata;
+    readonly keyRing: Pick<KeyRing, "isHandedOver" | "eraseAfterLeave">;
     readonly blobs: Pick<Blobs, "reconcile" | "orphaned" | "readableSize">;
     readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "checked">;
     readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
@@ -70,7 +72,7 @@ export class LeaveCluster {
     const { membership, metadata, clock, timers } = this.#deps;
     const deadlineMs = clock.monotonicMs() + timeoutMs;
     for (;;) {
-      if (membership.hasLeft) return;
+      if (membership.hasLeft) return await this.#deps.keyRing.eraseAfterLeave();
       this.#assertWriteConcernSatisfiable();
       if (this.#remainingPeers().length > 0) break;
       if (this.#unreachableMembers().length === 0 || clock.monotonicMs() >= deadlineMs) {
@@ -121,6 +123,7 @@ export class LeaveCluster {
     // From here on the node has left, even if its caller has aborted.
     await timers.sleep(LINGER_MS);
     this.#assertNotReadmitted();
+    await this.#deps.keyRing.eraseAfterLeave();
   }
 
   /** A node that was admitted again takes pushes, which would be lost if its caller switched it off. */
@@ -236,6 +239,9 @@ export class LeaveCluster {
     );
     if (!(await areHistoriesHandedOver(this.#deps, upToDatePeers, signal))) {
       return "no other node has the histories of tags yet; if this lasts, run meridian status";
+    }
+    if (!(await this.#deps.keyRing.isHandedOver(upToDatePeers, signal))) {
+      return "no other node has stored the keys of all secrets and logins yet";
     }
     const strandedOrigin = this.#findUnreplicatedQuarantine(successors);
     if (strandedOrigin !== undefined) {

@@ -38,6 +38,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { ProxiedQuery, UpstreamQuery, UpstreamResult } from "../../ports/upstream-questions.ts";
 import type { UpstreamRoot, UpstreamSource } from "../../ports/upstream-source.ts";
 import type { UpstreamBlobRead, UpstreamManifest, UpstreamRangeRead, Upstreams } from "../../ports/upstreams.ts";
+import { loginOf, type SecretValues } from "../secrets/registry-login.ts";
 import { PeerRoutes, type PeerRoutesDeps } from "./peer-routes.ts";
 import { RateLimitReserve } from "./rate-limit-reserve.ts";
 import { UpstreamBackoff, type UpstreamCall } from "./upstream-backoff.ts";
@@ -51,7 +52,8 @@ const ROUND_TRIPS_KEPT = 32;
 /** A placeholder repository for catalogue requests, used for backoff, counters and proxying. */
 const CATALOG = parseRepositoryName("catalog");
 
-type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & PeerRoutesDeps & { readonly isRescue: boolean };
+type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> &
+  PeerRoutesDeps & { readonly isRescue: boolean; readonly secrets: SecretValues };
 
 type RequestedRepository = UpstreamRepository & Pick<UpstreamSource, "isFollowing">;
 type LocalQuery = UpstreamQuery & { readonly onProgress?: (() => void) | undefined };
@@ -171,7 +173,7 @@ export class UpstreamAccess {
 
   async upstreamsOf(rule: UpstreamRule, signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
     this.counters.noteRequest(rule);
-    return await (await this.#deps.upstreams?.load())?.meridianApi.upstreamsOf(rootOf(rule), signal);
+    return await (await this.#deps.upstreams?.load())?.meridianApi.upstreamsOf(this.#rootWithLogin(rule), signal);
   }
 
   async blocks(rule: UpstreamRule, query: BlocksQuery, signal: AbortSignal): Promise<UpstreamBlockSummary | undefined> {
@@ -180,7 +182,7 @@ export class UpstreamAccess {
 
   async *changes(rule: UpstreamRule, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
     this.counters.noteRequest(rule);
-    yield* (await this.#deps.upstreams?.load())?.meridianApi.changes(rootOf(rule), agoMs, signal) ?? [];
+    yield* (await this.#deps.upstreams?.load())?.meridianApi.changes(this.#rootWithLogin(rule), agoMs, signal) ?? [];
   }
 
   /** Sends a request on behalf of a peer in `region`, with this node's own route, policy and credentials. */
@@ -285,7 +287,7 @@ export class UpstreamAccess {
       return await this.#call(
         from,
         request,
-        async (port, source) => await callPort(port, { ...source, ...rootOf(from.rule) }, query, signal),
+        async (port, source) => await callPort(port, { ...rootOf(from.rule), ...source }, query, signal),
         signal,
       );
     } catch (cause) {
@@ -349,11 +351,15 @@ export class UpstreamAccess {
     const { rule, remote } = this.#expectAllowed(from, request);
     const { upstreams } = this.#deps;
     if (upstreams === undefined) throw new UpstreamError("unreachable", "this node has no client for other registries");
-    const source = sourceOf(rule, remote);
+    const source = { ...sourceOf(rule, remote), ...loginOf(this.#deps.secrets, rule) };
     const call = { url: rule.url, remote, ...request };
     this.#backoff.expectNotPaused(call);
     this.counters.noteRequest(rule);
     return { port: await upstreams.load(), source, call };
+  }
+
+  #rootWithLogin(rule: UpstreamRule): UpstreamRoot {
+    return { ...rootOf(rule), ...loginOf(this.#deps.secrets, rule) };
   }
 
   /** Looks the repository up again, because the caller's rule may be from an earlier policy. */

@@ -21,6 +21,7 @@
     "policy",
     "providers",
     "robot",
+    "secret",
     "user",
   ];
 

@@ -108,7 +108,7 @@ export class Authenticator {
 
   tokenContext(): TokenContext {
     const { accounts, cluster, clock } = this.#deps;
-    return { keys: accounts.directory.current.keys, cluster, nowMs: clock.wallMs() };
+    return { keys: accounts.directory.current.keys, cluster, nowMs: clock.wallMs(), knownTokens: accounts.knownTokens };
   }
 
   async #checkToken(token: string): Promise<Principal> {

@@ -8,7 +8,8 @@ import { randomBytes } from "node:crypto";
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
-import { signJwt, type TokenContext, verifyJwt } from "../../../shared/auth/cluster-jwt.ts";
+import { type TokenContext as JwtContext, signJwt, verifyJwt, verifyJwtBy } from "../../../shared/auth/cluster-jwt.ts";
+import type { KnownTokens } from "../../cluster/accounts/known-tokens.ts";
 import type { Login } from "./principal.ts";
 import { ScopeSchema } from "./scope.ts";
 
@@ -25,22 +26,37 @@ const CLAIMS = Type.Object({
   write: Type.Optional(Type.Object({ version: Type.String(), atMs: Type.Number() })),
 });
 
-export type { TokenContext };
+export type TokenContext = JwtContext & {
+  /** Without it, every token ends with its key. */
+  readonly knownTokens?: Pick<KnownTokens, "noteIssued" | "noteAccepted" | "vouchesFor">;
+};
 
 /** If `login` is that of a session, the token ends with it. */
 export async function signToken(login: Login, context: TokenContext): Promise<string> {
   const { name: sub, credentialId: cred, scopes: access, isFromCrane: crane, isForPush: push, write } = login;
   const jti = isEndedById(login) ? randomBytes(ID_BYTES).toString("base64url") : undefined;
-  return signJwt({ sub, cred, jti, sid: login.tokenId, access, crane, push, write }, login.expiresMs, context);
+  const { expiresMs } = login;
+  const token = signJwt({ sub, cred, jti, sid: login.tokenId, access, crane, push, write }, expiresMs, context);
+  // Anybody can get anonymous tokens, which would displace the others. Their clients only pull, and fetch a new one.
+  if (sub !== ANONYMOUS) context.knownTokens?.noteIssued(token, { keyId: context.keys[0]?.id ?? "", expiresMs });
+  return token;
 }
 
 export async function verifyToken(token: string, context: TokenContext): Promise<Login | undefined> {
-  const verified = verifyJwt(token, context);
+  const { knownTokens } = context;
+  const signed = verifyJwt(token, context);
+  const isVouchedFor = async (keyId: string): Promise<boolean> =>
+    (await knownTokens?.vouchesFor(token, keyId)) === true;
+  const verified = signed ?? (await verifyJwtBy(isVouchedFor, token, context));
   if (verified === undefined) return undefined;
   const { claims, keyId, expiresMs } = verified;
   if (!Check(CLAIMS, claims)) return undefined;
   const { sub: name, cred: credentialId, access: scopes, crane: isFromCrane, push: isForPush, write } = claims;
-  const login = { name, credentialId, expiresMs, keyId, scopes, isFromCrane, isForPush, write, sessionId: claims.sid };
+  const isKnown =
+    signed === undefined ||
+    (name !== ANONYMOUS && knownTokens?.noteAccepted(token, { keyId, expiresMs }, scopes !== undefined) === true);
+  const terms = { expiresMs, keyId, ...(isKnown && { isKnown }), scopes, sessionId: claims.sid };
+  const login = { name, credentialId, ...terms, isFromCrane, isForPush, write };
   if (!isEndedById(login)) return login;
   // No logout could end it without an ID.
   return claims.jti === undefined ? undefined : { ...login, tokenId: claims.jti };

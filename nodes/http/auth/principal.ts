@@ -18,6 +18,8 @@ export type Login = {
   /** For a bearer token or session: the signing key, and the scopes if there are any. */
   readonly keyId?: string | undefined;
   readonly scopes?: readonly Scope[] | undefined;
+  /** Set if the token may outlast its key: see `cluster/accounts/known-tokens.ts`. */
+  readonly isKnown?: boolean;
   /** Set on a bearer token that a go-containerregistry client requested: see `oci/pusher.ts`. */
   readonly isFromCrane?: boolean | undefined;
   /** Set on a bearer token that was requested with `push`, even if that was not granted: see `oci/denied-head.ts`. */
@@ -153,10 +155,11 @@ export class Principal implements Caller {
     return directory.current.rights.find(this.isValid() ? this.name : ANONYMOUS, permission, repo) !== undefined;
   }
 
-  #validUntilMs({ name, credentialId, expiresMs, keyId, tokenId, sessionId }: Login): number {
-    const { directory, endedTokens } = this.#deps.accounts;
+  #validUntilMs({ name, credentialId, expiresMs, keyId, isKnown, tokenId, sessionId }: Login): number {
+    const { directory, endedTokens, knownTokens } = this.#deps.accounts;
     const { byName, keys } = directory.current;
-    if (keyId !== undefined && !keys.some(({ id }) => id === keyId)) return NEVER_VALID;
+    const isKeyGone = keyId !== undefined && !keys.some(({ id }) => id === keyId);
+    if (isKeyGone && !(isKnown === true && knownTokens.isKept(keyId))) return NEVER_VALID;
     if (name === ANONYMOUS) return expiresMs;
     if (endedTokens.has(name, tokenId) || endedTokens.has(name, sessionId)) return NEVER_VALID;
     const credential = byName.get(name)?.find(({ id }) => id === credentialId);

@@ -86,6 +86,8 @@ async function issueToken(
   { authenticator, operations }: HandlerDeps,
 ): Promise<Reply> {
   const { login = ANONYMOUS_LOGIN } = principal;
+  // The key may have been replaced while the password was checked.
+  await operations.accounts.keyRenewal.awaitKeys();
   const context = authenticator.tokenContext();
   const requested = requestedScopes(parameters);
   const { upstreams } = operations.policy.current();

@@ -4,6 +4,7 @@
  *   format.json   version of the layout (`format.ts`)
  *   meta/         the metadata store, whose lock protects the whole directory
  *   journal/      the write-ahead log, from which the metadata store can be rebuilt
+ *   keys/         the keys that sign tokens and encrypt secrets (`key-files.ts`); no backup has them
  *   holder.json   the process that last took the lock; informational only
  *   crash.json    diagnostic report of the last crash, if any
  *   blobs/        committed blobs, unless they are in the bucket that blob-store.json names
@@ -20,6 +21,7 @@ import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { COMMIT_SPACE_BYTES } from "../../../shared/limits.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { JournalFiles } from "../../ports/journal-files.ts";
+import type { KeyFiles } from "../../ports/key-files.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { JournaledKv, type JournaledKvDeps } from "../../storage/kv/journaled-kv.ts";
 import { ReserveFiles } from "../blobs/reserve-files.ts";
@@ -36,6 +38,7 @@ import { codeOf } from "../system/system-error.ts";
 import { systemRandom } from "../system/system-random.ts";
 import { FileDisk } from "./file-disk.ts";
 import { readFormat, upgrade } from "./format.ts";
+import { keyFilesIn } from "./key-files.ts";
 import { LEGACY_SPARES, legacySpares, migrateJournalLinks, removeLegacyCopy } from "./legacy-copies.ts";
 import { restrictMetadata } from "./restrict-metadata.ts";
 import { claimVolume, expectOwnVolume } from "./volume-owner.ts";
@@ -43,6 +46,7 @@ import { claimVolume, expectOwnVolume } from "./volume-owner.ts";
 export type DataDirectory = {
   readonly disk: FileDisk;
   readonly kv: JournaledKv;
+  readonly keyFiles: KeyFiles;
   /** The LevelDB directory, and a notifier that fires when a read hits corruption. Used by `watchTables`. */
   readonly tables: Pick<WatchTablesDeps, "directory" | "unreadable">;
   /** Must be called when the node has started. Otherwise the next start checks every table. */
@@ -142,6 +146,7 @@ async function lockAndOpen(root: string, telemetry: Telemetry, nodeName: string 
     return {
       kv,
       disk,
+      keyFiles: keyFilesIn(root),
       started: async () => await markStarted(directory),
       tables: { directory, unreadable },
       close: async () => {

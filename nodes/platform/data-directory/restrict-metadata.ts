@@ -1,5 +1,5 @@
 /**
- * Removes group and other permissions from the directories that hold password hashes and the token signing key. The
+ * Removes group and other permissions from the directories that hold password hashes and the cluster's keys. The
  * mode of the data directory itself is left to the operator: it may be a volume that the node does not own.
  */
 import { chmod, readdir, stat } from "node:fs/promises";
@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 
-const METADATA_DIRECTORY = /^(?:meta|meta\.damaged-.+|journal|format-\d+\.backup)$/;
+const METADATA_DIRECTORY = /^(?:meta|meta\.damaged-.+|journal|keys|format-\d+\.backup)$/;
 const GROUP_AND_OTHERS = 0o077;
 
 /** A failure is only a warning: some volumes have a fixed owner or no file modes, and the node still works on them. */

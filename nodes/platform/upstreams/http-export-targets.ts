@@ -134,13 +134,14 @@ export class HttpExportTargets implements ExportTargets {
   }
 
   async #withClient<Result>(
-    { url, remote }: ExportTarget,
+    { url, remote, login }: ExportTarget,
     call: (client: RegistryClient) => Promise<Result>,
   ): Promise<Result> {
     const session = this.#sessions.memo(url);
     const send: HttpSender["send"] = async (request, signal) => {
       const chosen = request.url.origin === session.base.origin ? session : this.#anonymous.memo(request.url.origin);
-      if (chosen.base.origin === request.url.origin) return await chosen.senderFor(remote).send(request, signal);
+      const sender = chosen.senderFor(remote, chosen === session ? login : undefined);
+      if (chosen.base.origin === request.url.origin) return await sender.send(request, signal);
       throw new UpstreamError("invalid", `${session.base.host} sends the upload to ${request.url.host}`);
     };
     const options = { explainsMisses: false, bodyLimit: this.#bodyLimits.memo(url) };
@@ -153,14 +154,17 @@ export class HttpExportTargets implements ExportTargets {
     } catch (cause) {
       const failure = upstreamFailure(cause, session.base.host);
       if (!(failure instanceof UpstreamError)) throw failure;
-      const detail = failure.kind === "denied" ? describeCredentials(session.loginFor(remote)) : describeCode(cause);
+      const detail =
+        failure.kind === "denied" ? describeCredentials(session.loginFor(remote, login)) : describeCode(cause);
       throw new UpstreamError(failure.kind, `${failure.message}${detail}`, failure.retryAfterMs);
     }
   }
 }
 
 function describeCredentials(login: string | undefined): string {
-  return login === undefined ? "; upstreamAuthFile has no credentials for it" : ` to the credentials from ${login}`;
+  return login === undefined
+    ? "; the rule has no credentialsSecret, and upstreamAuthFile has no credentials for it"
+    : ` to the credentials from ${login}`;
 }
 
 function describeCode(cause: unknown): string {

@@ -225,7 +225,7 @@ export class HttpMeridianApi implements MeridianApi {
     const request = { ...fields, url: new URL(path, session.base) };
     return {
       request,
-      response: await session.senderFor("remote" in at ? at.remote : at.project).send(request, signal),
+      response: await session.senderFor("remote" in at ? at.remote : at.project, at.login).send(request, signal),
     };
   }
 }

@@ -142,9 +142,12 @@ export class HttpUpstreams implements Upstreams {
     return entriesOf(await this.manifest(source, tag, signal), subject) ?? [];
   }
 
-  async catalog({ url, project }: UpstreamRoot, signal: AbortSignal): Promise<readonly RepositoryName[] | undefined> {
+  async catalog(
+    { url, project, login }: UpstreamRoot,
+    signal: AbortSignal,
+  ): Promise<readonly RepositoryName[] | undefined> {
     const session = this.#sessions.memo(url);
-    const client = new RegistryClient(session.base, withListLimits(session.senderFor(project)));
+    const client = new RegistryClient(session.base, withListLimits(session.senderFor(project, login)));
     const names = await withUpstreamErrors(
       { url },
       Array.fromAsync(client.catalog(signal), (name) => stripProject(project, name)),
@@ -160,22 +163,22 @@ export class HttpUpstreams implements Upstreams {
     return this.#sessions.peek(url)?.rateLimit(remote);
   }
 
-  loginFor({ url, remote }: UpstreamSource): string | undefined {
-    return this.#sessions.peek(url)?.loginFor(remote);
+  loginFor({ url, remote, login }: UpstreamSource): string | undefined {
+    return this.#sessions.peek(url)?.loginFor(remote, login);
   }
 
   async close(): Promise<void> {
     await this.#dialer.close();
   }
 
-  #client({ url, remote }: UpstreamSource): RegistryClient {
+  #client({ url, remote, login }: UpstreamSource): RegistryClient {
     const session = this.#sessions.memo(url);
-    return new RegistryClient(session.base, session.senderFor(remote), { explainsMisses: false });
+    return new RegistryClient(session.base, session.senderFor(remote, login), { explainsMisses: false });
   }
 
-  #listClient({ url, remote }: UpstreamSource, onProgress?: () => void): RegistryClient {
+  #listClient({ url, remote, login }: UpstreamSource, onProgress?: () => void): RegistryClient {
     const session = this.#sessions.memo(url);
-    return new RegistryClient(session.base, withListLimits(session.senderFor(remote), onProgress));
+    return new RegistryClient(session.base, withListLimits(session.senderFor(remote, login), onProgress));
   }
 }
 

@@ -5,6 +5,7 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { DOCKER_HUB, isDockerHub } from "../../../shared/oci/docker-hub.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
+import type { RegistryLogin } from "../../ports/upstream-source.ts";
 import type { RateLimit } from "../../ports/upstreams.ts";
 import type { Environment } from "../outbound/choose-proxy.ts";
 import type { Credentials } from "../registry-client/auth/credentials.ts";
@@ -43,24 +44,31 @@ export class UpstreamSession {
     this.#options = options;
   }
 
-  senderFor(repo: string): HttpSender {
-    return { mayResume: true, send: async (request, signal) => await this.#send(repo, request, signal) };
+  senderFor(repo: string, login: RegistryLogin | undefined): HttpSender {
+    return { mayResume: true, send: async (request, signal) => await this.#send(repo, login, request, signal) };
   }
 
   rateLimit(repo?: string): RateLimit | undefined {
     return repo !== undefined && this.#unmetered.has(repo) ? undefined : this.#rateLimit;
   }
 
-  loginFor(repo: string): string | undefined {
+  loginFor(repo: string, login: RegistryLogin | undefined): string | undefined {
+    if (login !== undefined) return `the secret ${login.secret}`;
     return this.#options.authFile?.entryUsedFor(this.base.host, repo);
   }
 
   /** Resolves with any status. Retries once after a 401 or 403, if the credentials have changed. */
-  async #send(repo: string, request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+  async #send(
+    repo: string,
+    login: RegistryLogin | undefined,
+    request: HttpRequest,
+    signal: AbortSignal,
+  ): Promise<HttpResponse> {
     invariant(request.url.origin === this.base.origin, "a request starts at the upstream");
-    const { authFile } = this.#options;
+    const authFile = login === undefined ? this.#options.authFile : undefined;
     const { host } = this.base;
-    const credentials = authFile && (await unlessAborted(authFile.find(host, repo), signal));
+    const fromSecret = login && { username: login.username, secret: login.password };
+    const credentials = fromSecret ?? (authFile && (await unlessAborted(authFile.find(host, repo), signal)));
     let outcome = await this.#attempt(credentials, request, signal);
     if (authFile !== undefined && isDenied(outcome)) {
       if (!(outcome instanceof UpstreamError)) outcome = await releaseConnection(outcome);

@@ -8,10 +8,11 @@ import { UNKNOWN_NODE_HINT } from "../../cluster/admission/admission.ts";
 import type { Departures } from "../../cluster/leaving/departures.ts";
 import type { Drain } from "../../cluster/membership/drain.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
+import { awaitReplication, type SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
 
-export type ChangeMemberDeps = {
+export type ChangeMemberDeps = SyncBarrierDeps & {
   readonly membership: Pick<Membership, "setEvicted" | "members" | "expectAdmissible">;
-  readonly accounts: Pick<Accounts, "auditLog" | "admission">;
+  readonly accounts: Pick<Accounts, "auditLog" | "admission" | "keyRenewal">;
   readonly departures: Pick<Departures, "run" | "mayRejoin">;
   readonly drain: Pick<Drain, "endForRemoval">;
 };
@@ -87,6 +88,7 @@ export class ChangeMember {
     const entry = { action: "member.leave", subject: node, ...(isForced && { detail: "forced" }) };
     if (member.status !== "left") await accounts.auditLog.record(actor, entry);
     await departures.run(member, { action: "leave", isForced }, signal);
+    if (await accounts.keyRenewal.renewAfterLeave()) await awaitReplication(this.#deps, signal);
     return this.find(node).status === "evicted" ? "evicted" : "left";
   }
 }

@@ -17,6 +17,7 @@ import type { WatchOutcomes } from "../../cluster/health/watch-outcomes.ts";
 import type { Drain } from "../../cluster/membership/drain.ts";
 import type { Retention } from "../../cluster/retention/retention.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
+import type { Secrets } from "../../cluster/secrets/secrets.ts";
 import type { UnfinishedUploads } from "../../cluster/uploads/unfinished-uploads.ts";
 import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
 import type { ManageTeamRobots } from "../accounts/manage-team-robots.ts";
@@ -26,6 +27,7 @@ import type { PolicyAlerts } from "../policy/policy-alerts.ts";
 import type { PolicyHistory } from "../policy/policy-history.ts";
 import type { PushedImages } from "../policy/pushed-images.ts";
 import type { Quotas } from "../policy/quotas.ts";
+import { secretAlerts } from "../secrets/secret-alerts.ts";
 import type { advise } from "./advise.ts";
 import { compareSettings } from "./compare-settings.ts";
 import type { countCopies } from "./count-copies.ts";
@@ -64,6 +66,7 @@ type Deps = {
   readonly refusedPulls: Pick<RefusedPulls, "ifDrained">;
   readonly releaseOrigin: Pick<ReleaseOrigin, "list">;
   readonly retention: Pick<Retention, "pauses">;
+  readonly secrets: Pick<Secrets, "list">;
   readonly unfinished: Pick<UnfinishedUploads, "total">;
   readonly watchOutcomes: Pick<WatchOutcomes, "unlessStuck">;
   readonly workers: Pick<Workers, "isStarted" | "status">;
@@ -97,6 +100,7 @@ export async function describeCluster(
   const callerAlerts = [
     ...policyAlerts.failingWriteConcerns(isViewer),
     ...ignoredRuleAlerts(deps.accounts.directory.current.ignoredRules, isViewer),
+    ...secretAlerts(deps.secrets.list(), isViewer),
     ...syncAlerts(deps.describeSync.rulesIn(members.flatMap(({ report }) => report ?? [])), caller),
   ];
   return {

@@ -8,6 +8,8 @@ import type { MemberKeys } from "../../cluster/certificates/member-keys.ts";
 import { askMembers } from "../../cluster/membership/ask-members.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
+import type { Secrets } from "../../cluster/secrets/secrets.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { ChangeMember } from "./change-member.ts";
 import type { Invitations } from "./invitations.ts";
 
@@ -15,7 +17,9 @@ const CONFIRM_TIMEOUT_MS = 3_000;
 
 type Deps = SyncBarrierDeps & {
   readonly config: Pick<NodeConfig, "peers">;
-  readonly membership: Pick<Membership, "gossipAbout">;
+  readonly membership: Pick<Membership, "gossipAbout" | "evictions">;
+  readonly metadata: Pick<Metadata, "transact">;
+  readonly secrets: Pick<Secrets, "recordStolen" | "list">;
   readonly accounts: Pick<Accounts, "phase" | "rotateKey">;
   readonly changeMember: Pick<ChangeMember, "run">;
   readonly enrollment: { readonly invitations: Invitations; readonly memberKeys: MemberKeys } | undefined;
@@ -23,7 +27,10 @@ type Deps = SyncBarrierDeps & {
 
 type Eviction = { readonly node: NodeId; readonly actor: string; readonly keepKey: boolean };
 
-/** Evicts a member and rotates the signing key, with which its machine could otherwise log in as anybody. */
+/**
+ * Evicts a member and rotates the signing key, with which its machine could otherwise log in as anybody. The status
+ * then names the secrets that the machine knows.
+ */
 export class EvictMember {
   readonly #deps: Deps;
 
@@ -48,19 +55,25 @@ export class EvictMember {
 
   /** A repeat rotates again, because the last key may have leaked. @throws {RegistryError} as `ChangeMember.run`. */
   async run({ node, actor, keepKey }: Eviction, signal: AbortSignal): Promise<RemovalJson> {
-    const { accounts, membership, changeMember, enrollment } = this.#deps;
+    const { accounts, membership, metadata, secrets, changeMember, enrollment } = this.#deps;
     const isUnconnected = (await enrollment?.invitations.revokeIfUnconnected(node, actor, signal)) === true;
     if (!isUnconnected) await changeMember.run(node, "evict", signal, actor);
-    if (keepKey || accounts.phase === "off") return this.preview(node);
+    if (keepKey) return this.preview(node);
 
     // The members hear of the eviction first, so that they shut the node out before the new key reaches them.
     await askMembers(this.#deps, { timeoutMs: CONFIRM_TIMEOUT_MS }, async (link, deadline) => {
       await link.gossip(membership.gossipAbout(node), deadline);
     });
+    const memberKeys = (isUnconnected ? enrollment?.memberKeys.recordsOf(node) : undefined) ?? {};
+    const evictions = Object.fromEntries(Object.entries(membership.evictions()).filter(([name]) => name === node));
     try {
-      await accounts.rotateKey(actor, isUnconnected ? enrollment?.memberKeys.recordsOf(node) : undefined);
+      if (accounts.phase !== "off") await accounts.rotateKey(actor, memberKeys);
+      await metadata.transact(actor, async (transaction) => {
+        await secrets.recordStolen(transaction, { evictions, memberKeys });
+      });
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
+      if (accounts.phase === "off" && secrets.list().length === 0) return this.preview(node);
       // The eviction stands: the operator may need it most while this node cannot write.
       return { ...this.preview(node), rotationProblem: cause.message };
     }

@@ -14,6 +14,7 @@ import type {
   RedeemJson,
 } from "../../../shared/api/invitations.ts";
 import { INVITATIONS, type Invitation } from "../../../shared/auth/enrollment.ts";
+import { honouredKeyIds } from "../../../shared/auth/known-tokens.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { isNodeId, isRegion, type NodeId } from "../../../shared/cluster/identity.ts";
 import { findInbound, seedOf } from "../../../shared/cluster/inbound.ts";
@@ -37,6 +38,7 @@ import type { Accounts } from "../../cluster/accounts.ts";
 import type { MemberKeys } from "../../cluster/certificates/member-keys.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { awaitReplication, type SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
+import type { Secrets } from "../../cluster/secrets/secrets.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import type { CertificateRequest, Pki } from "../../ports/pki.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -54,6 +56,7 @@ type InvitationsDeps = SyncBarrierDeps &
     readonly pki: Pki;
     readonly metadata: Metadata;
     readonly membership: Membership;
+    readonly secrets: Pick<Secrets, "recordStolen">;
     readonly memberKeys: MemberKeys;
     readonly accounts: Accounts;
   };
@@ -108,7 +111,7 @@ export class Invitations {
     });
     const nowMs = clock.wallMs();
     const times = { createdMs: Math.max(nowMs, memberKeys.newestMs(node)), expiresMs: nowMs + expiresInMs };
-    const authorization = { author: actor, signingKeyId: accounts.directory.current.keys[0]?.id ?? "" };
+    const authorization = { author: actor, signingKeyId: accounts.directory.current.keyRecords[0]?.id ?? "" };
     const invitation = {
       ...times,
       ...authorization,
@@ -217,6 +220,7 @@ export class Invitations {
         // A rotation during the wait has withdrawn the token, and this one must not revive it.
         this.#expectCurrentKey(invitation);
         const signingKeyId = await accounts.signingKeys.rotate(transaction, memberKeys.recordsOf(node));
+        await this.#deps.secrets.recordStolen(transaction, { evictions: {}, memberKeys: memberKeys.recordsOf(node) });
         // Bound to the new key, the token stays repeatable while all others end.
         used = { ...used, signingKeyId, keepKey: true };
         await transaction.putDocument(INVITATIONS, id, used);
@@ -278,7 +282,7 @@ export class Invitations {
   }
 
   #expectCurrentKey({ signingKeyId }: Invitation): void {
-    if (this.#deps.accounts.directory.current.keys.some(({ id }) => id === signingKeyId)) return;
+    if (honouredKeyIds(this.#deps.accounts.directory.current.keyRecords).includes(signingKeyId)) return;
     throw refusal(
       403,
       "the token was withdrawn by an eviction, a replacement or meridian access rotate-key",

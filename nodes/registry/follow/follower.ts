@@ -200,7 +200,7 @@ export class Follower {
         await listedNames(this.#deps, this.#followed, signal),
       );
       if (all.length === 0 && rule.names() === undefined) {
-        const advice = "check `match`, the credentials in upstreamAuthFile, and their permissions";
+        const advice = "check `match`, the credentials in upstreamAuthFile or credentialsSecret, and their permissions";
         throw new UpstreamError("missing", `it lists no repository that matches ${rule.match.pattern}: ${advice}`);
       }
       // After an outage, no repository counts as current until it has been compared again.

@@ -86,7 +86,7 @@ export async function listedNames(
       throw new UpstreamError("invalid", `its catalogue cannot be read (${cause.message}): check the url`);
     }
     if (!(cause instanceof UpstreamError) || cause.kind !== "denied") throw cause;
-    const login = "check the credentials in upstreamAuthFile";
+    const login = "check the credentials in upstreamAuthFile or credentialsSecret";
     const hint = deps.upstreamAccess.isMeridian(upstream) ? login : `${login}; ${advice}`;
     throw new UpstreamError("denied", `it refuses to list its repositories (${cause.message}): ${hint}`);
   }

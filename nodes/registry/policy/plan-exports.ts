@@ -16,6 +16,7 @@ import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import { BlobContent } from "../../cluster/scanning/blob-content.ts";
 import { Classifier } from "../../cluster/scanning/classifier.ts";
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
+import type { SecretValues } from "../../cluster/secrets/registry-login.ts";
 import type { Transfers } from "../../cluster/transfer/transfers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Image, Images } from "../../storage/images/images.ts";
@@ -30,6 +31,7 @@ type PlanExportsDeps = Pick<Ports, "clock" | "timers" | "exportTargets"> & {
   readonly reader: MetadataReader;
   readonly policy: Pick<PolicyView, "current">;
   readonly images: Images;
+  readonly secrets: SecretValues;
   readonly transfers: Transfers;
 };
 
@@ -103,7 +105,7 @@ export class PlanExports {
 
   async #compare(rule: ExportRule, image: Image, all: readonly Reference[], signal: AbortSignal): Promise<Comparison> {
     const { repo, digest } = image;
-    const target = targetFor(rule, repo);
+    const target = targetFor(rule, repo, this.#deps.secrets);
     const targets = await this.#deps.exportTargets?.load();
     const resolve = async (reference: Reference) => await targets?.resolve(target, { reference }, signal);
     const resolveDigest = async (one: Digest) => await resolve({ kind: "digest", digest: one });

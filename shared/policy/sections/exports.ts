@@ -1,5 +1,6 @@
 /** The `exports` section: images that are pushed to other registries. See docs/reference/edges.md. */
 import { type Static, Type } from "typebox";
+import { secretNameField } from "../../auth/secret-name.ts";
 import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
 import { isDockerHub } from "../../oci/docker-hub.ts";
 import { isRepositoryName, type RepositoryName } from "../../oci/reference.ts";
@@ -18,6 +19,7 @@ export const EXPORT_RULE = closedObject({
     ),
   ),
   to: registryUrlField("Scheme, host and port of the other registry, and optionally a path to put before each name."),
+  credentialsSecret: Type.Optional(secretNameField("The secret with USER:PASSWORD for the other registry.")),
   overrideNever: Type.Optional(Type.Boolean({ description: "Also export repositories that a `never` rule covers." })),
   overwrite: Type.Optional(Type.Boolean({ description: "Also replace tags that somebody else has set there." })),
 });
@@ -25,6 +27,7 @@ export const EXPORT_RULE = closedObject({
 export type ExportRule = Rule & {
   /** The target's base URL, with an optional path and no trailing slash. */
   readonly to: string;
+  readonly credentialsSecret: string | undefined;
   /** Complete path components, without a trailing slash. */
   readonly stripPrefix: string | undefined;
   readonly overridesNever: boolean;
@@ -36,6 +39,7 @@ export function parseExportRule(rule: Static<typeof EXPORT_RULE>, index: number)
   return {
     ...parseRule(rule, index),
     to: addressOf(new URL(to)),
+    credentialsSecret: rule.credentialsSecret,
     stripPrefix,
     overridesNever: overrideNever === true,
     overwrites: overwrite === true,

@@ -1,6 +1,7 @@
 /** The `upstreams` section: other registries whose images are fetched on a miss. See docs/reference/upstreams.md. */
 import { type Static, type TString, Type } from "typebox";
 import type { UpstreamJson } from "../../api/upstreams.ts";
+import { secretNameField } from "../../auth/secret-name.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../crdt/register.ts";
 import { compileGlob, type Glob, repositoryGlobField } from "../../glob/glob.ts";
 import { ACTOR_LENGTH_MAX } from "../../limits.ts";
@@ -25,6 +26,7 @@ export const UPSTREAM_RULE = closedObject({
       'must be the start of a repository name, such as "docker.io": lower case, without a port, glob or final slash',
   ),
   url: registryUrlField("Scheme, host and port of the upstream, and optionally the path of a project there."),
+  credentialsSecret: Type.Optional(secretNameField("The secret with USER:PASSWORD for the upstream.")),
   allow: Type.Optional(repositoryGlobField()),
   tagTtl: Type.Optional(durationField({ description: `How long a tag is cached. Default: ${DEFAULT_TAG_TTL}.` })),
   unusedFor: Type.Optional(durationField({ description: "Delete an image this long after its last pull." })),
@@ -40,6 +42,7 @@ export type UpstreamRule = Rule & {
   readonly prefix: string;
   /** The base URL, with an optional project path and no trailing slash. */
   readonly url: string;
+  readonly credentialsSecret: string | undefined;
   /** Matched against the repository name at the upstream. */
   readonly allow: Glob;
   readonly tagTtlMs: number;
@@ -65,6 +68,7 @@ export function parseUpstreamRule(rule: Static<typeof UPSTREAM_RULE>, index: num
     ...parseRule({ match: prefix === "" ? "**" : `${prefix}/**` }, index),
     prefix,
     url: addressOf(new URL(url)),
+    credentialsSecret: rule.credentialsSecret,
     allow: compileGlob(allow),
     tagTtlMs: millisecondsOf(tagTtl),
     unusedForMs: unusedFor === undefined ? undefined : millisecondsOf(unusedFor),
@@ -152,7 +156,7 @@ export function addressOf(url: URL): string {
 function problemOfUrl(text: string): string | undefined {
   const url = URL.parse(text);
   if (url === null || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}${url.pathname}`) {
-    return 'must be an address such as "https://ghcr.io", without a query or credentials (those go into upstreamAuthFile)';
+    return 'must be an address such as "https://ghcr.io", without a query or credentials (those go into a secret: see credentialsSecret)';
   }
   const project = projectOf(url);
   // The mirror settings of containerd have these forms, which lead to the API and not to a project.

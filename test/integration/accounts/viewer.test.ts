@@ -75,7 +75,7 @@ const viewer = await node.robot("auditor", "view **");
 const backup = Parse(BackupSchema, jsonOf(await admin.api("POST", "backups")));
 
 /**
- * All replicated registers, which include the hashes of passwords and tokens, and the signing key. Other rows, such as
+ * All replicated registers, which include the hashes of passwords and tokens. Other rows, such as
  * the feed's cursors, change by themselves.
  */
 async function storedRegisters(): Promise<readonly string[]> {
@@ -132,7 +132,7 @@ async function send(client: AccountClient, { method, path }: Route) {
 
 test("a viewer calls every route, changes nothing, makes no other registry be asked, and gets no secret", async () => {
   const before = [await storedRegisters(), await otherState()];
-  const stored = (await storedRegisters()).join("").matchAll(/"(?:hash|secret|fingerprint)":"([^"]+)"/g);
+  const stored = (await storedRegisters()).join("").matchAll(/"(?:hash|clusterKey|fingerprint)":"([^"]+)"/g);
   const secrets = [MARK, upstreamAuth, ADMIN_PASSWORD, ciToken, backup.id, ...stored.map(([, value = ""]) => value)];
   const asked = other.received.length;
 
@@ -147,7 +147,7 @@ test("a viewer calls every route, changes nothing, makes no other registry be as
         (secret !== backup.id || !route.path.includes("<id>")),
     ),
   );
-  // The hashes of ann, ci and auditor, and the signing key.
+  // The hashes of ann, ci and auditor, and that of the signing key.
   expect(secrets.length).toBeGreaterThanOrEqual(9);
   expect(namesOf(leaking)).toEqual([]);
   expect([await storedRegisters(), await otherState()]).toEqual(before);

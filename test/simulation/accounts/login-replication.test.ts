@@ -82,6 +82,7 @@ function authenticatorOf({ node, clock, telemetry }: Member): Authenticator {
 
 /** Does what `GET /token` does. */
 async function tokenFrom(member: Member): Promise<string> {
+  await member.run(async ({ accounts }) => await accounts.awaitReady());
   const context = authenticatorOf(member).tokenContext();
   const token = await signToken({ ...ANONYMOUS_LOGIN, expiresMs: context.nowMs + 600_000 }, context);
   await waitAt(member);

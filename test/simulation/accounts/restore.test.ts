@@ -40,6 +40,7 @@ async function restore(member: Member, snapshot: SimKv, later?: readonly SimKv[]
   const changes = later && (await findRevocations(readerOf(snapshot), later.map(readerOf)));
   await member.stop();
   member.kv.restore([]);
+  member.keyFiles.restore();
   await loadDump(member.kv, rowsOfDump(dumpMetadata(snapshot)), DATA_FORMAT, { blobs: new Map(), ...changes });
 }
 
@@ -361,7 +362,8 @@ test("a rescue node neither waits nor revokes, and a later start still does", as
   await resume(eu, { config: AUTH, isRescue: true });
   declareTotalLoss(eu);
   await settle();
-  expect([isWaiting(eu), phaseOf(eu), hashesOf(eu), keyOf(eu)]).toEqual([false, "ready", ["secret"], key]);
+  expect([isWaiting(eu), phaseOf(eu), hashesOf(eu)]).toEqual([false, "ready", ["secret"]]);
+  expect(keyOf(eu)).toEqual([expect.not.stringContaining(key.join())]);
 
   await eu.stop();
   await resume(eu, { config: AUTH });

@@ -34,3 +34,18 @@ test("a token that was ended by a logout stays ended after cuts, crashes and wip
     expect(requests["ended logouts examined"]).toBeGreaterThan(0);
   }
 });
+
+test("secrets and keys converge through partitions, joins, leaves, evictions and restores, and no backup has one", {
+  timeout: effort(600_000, 3_600_000),
+}, async () => {
+  const judged = ["secrets", "lost secrets", "exposed secrets", "former members"].map((what) => `${what} judged`);
+  const missing = new Set(["isolate", "wipe", "restore", "leave", "evict", "admit", ...judged]);
+  for (const seed of sampleSeeds(40, 100)) {
+    if (!IS_SOAK && missing.size === 0) break;
+    const { findings, requests } = await runStory(drawStory({ seed, scenario: "secrets", safetyMs: 60_000 }));
+
+    expect({ seed, findings }).toEqual({ seed, findings: [] });
+    for (const what of Object.keys(requests)) missing.delete(what);
+  }
+  expect([...missing]).toEqual([]);
+});

@@ -27,6 +27,7 @@ function leaveOf(cluster: SimCluster, index: number, blobs = cluster.node(index)
   const clock = { monotonicMs: () => cluster.world.nowMs, wallMs: () => 0 };
   return new LeaveCluster({
     metadata,
+    keyRing: cluster.node(index).keyRing,
     blobs,
     policy,
     store: new StoredView(kv),

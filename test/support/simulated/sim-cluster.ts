@@ -8,6 +8,7 @@ import { SimNetwork } from "../../../cluster-sim/network/sim-network.ts";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { SimDisk } from "../../../cluster-sim/ports/sim-disk.ts";
 import { SimTarget } from "../../../cluster-sim/ports/sim-export-targets.ts";
+import { SimKeyFiles } from "../../../cluster-sim/ports/sim-key-files.ts";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { DiskOperation } from "../../../cluster-sim/ports/sim-staging.ts";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
@@ -235,6 +236,7 @@ export class Member {
       await (diskMs === 0 ? Promise.resolve() : this.#cluster.world.delay(diskMs));
     },
   });
+  readonly keyFiles = new SimKeyFiles();
   kv = new SimKv();
   rowsRead = new RowCounter(this.kv);
   readonly telemetry = new SimTelemetry();
@@ -329,6 +331,7 @@ export class Member {
         { registry, peer: address },
         {
           ...ports,
+          keyFiles: this.keyFiles.port(),
           askRegistry: network.registries.ask,
           ...settings.ports,
           ...settings.portsOf?.(this, () => this.#crashes > crashes),

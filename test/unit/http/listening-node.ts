@@ -1,6 +1,7 @@
 /** Real HTTP listeners on loopback, over a node whose disk and store are in memory. By default, it has no peers. */
 
 import { SimDisk, type SimDiskOptions } from "../../../cluster-sim/ports/sim-disk.ts";
+import { SimKeyFiles } from "../../../cluster-sim/ports/sim-key-files.ts";
 import { type Pause, SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { type Http, startHttp } from "../../../nodes/http/server/server.ts";
@@ -79,6 +80,7 @@ export async function listen({
     random: systemRandom,
     disk: new SimDisk(disk),
     kv: new SimKv(storePause),
+    keyFiles: new SimKeyFiles().port(),
     telemetry,
     peers: () => ({
       dial: () => {

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { SimKeyFiles } from "../../../cluster-sim/ports/sim-key-files.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { createNode } from "../../../nodes/node.ts";
 import { NO_PEERS } from "../../../nodes/server/rescue.ts";
@@ -13,7 +14,16 @@ test("a node in rescue mode sets no timer and changes no row, not even after a p
   const parsed = parseNodeConfig({ node: "eu-1", region: "eu" });
   if (parsed.kind === "invalid") throw new Error("the defaults are a configuration");
   const timers = new SimTimers(world);
-  const ports = { kv, disk, clock, telemetry, timers, random: world.prngFor("rescue"), peers: NO_PEERS };
+  const ports = {
+    kv,
+    disk,
+    keyFiles: new SimKeyFiles().port(),
+    clock,
+    telemetry,
+    timers,
+    random: world.prngFor("rescue"),
+    peers: NO_PEERS,
+  };
   const advertise = { registry: "http://eu-1:5000", peer: "eu-1:7000" };
   const node = await world.run(createNode({ ...parsed.config, isRescue: true }, advertise, ports));
   const before = await Array.fromAsync(dumpMetadata(kv));

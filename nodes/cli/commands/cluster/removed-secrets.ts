@@ -41,9 +41,12 @@ export function reportSecrets({ node, stage, removal }: Report, options: Options
 /** @throws {CliError} if the eviction left the signing key as it was, so that no script takes it for complete. */
 export function expectRotated(node: string, removal: RemovalJson | undefined): void {
   if (removal?.rotationProblem === undefined) return;
+  const harm = removal.accounts
+    ? `${node} can still sign logins, because the key was not rotated`
+    : `the status cannot list the secrets that ${node} knows`;
   throw new CliError({
     exitCode: EXIT.partial,
-    what: `${node} can still sign logins, because the key was not rotated: ${safeText(removal.rotationProblem)}`,
+    what: `${harm}: ${safeText(removal.rotationProblem)}`,
     hint: "repeat the command with another node as --server",
   });
 }
@@ -64,5 +67,6 @@ function* secretsOf({ caKey, peerTls }: RemovalJson): Generator<string> {
   else if (peerTls) yield `its certificate, which clients still trust: ${replaceCa}`;
   yield "all password hashes, and the passwords sent to it: meridian user passwd NAME";
   yield "the robot tokens sent to it: meridian robot renew NAME --overlap 0";
+  yield "the cluster's secrets: meridian status names each until you set a new value";
   yield "its secrets for buckets, upstreams, webhooks and single sign-on: meridian config print names the files";
 }

@@ -65,7 +65,8 @@ export const SSO_ROUTES: readonly Route[] = [
     access: "account",
     summary: "The caller's logins by single sign-on, the latest first",
     handle: ({ caller }, { authenticator, operations: { accounts } }) => {
-      const { keys, nowMs } = authenticator.tokenContext();
+      const { nowMs } = authenticator.tokenContext();
+      const { keyRecords: keys } = accounts.directory.current;
       const ssoUser = accounts.directory.current.people.get(caller.name);
       const logins = (ssoUser === undefined ? [] : usableLogins(ssoUser, keys, nowMs))
         .toSorted((left, right) => right.startedMs - left.startedMs)

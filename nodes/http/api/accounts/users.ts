@@ -140,10 +140,10 @@ function listAccounts({ operations: { accounts } }: HandlerDeps): readonly Accou
 }
 
 function listSsoUsers({ operations: { accounts }, authenticator }: HandlerDeps): PersonJson[] {
-  const { keys, nowMs } = authenticator.tokenContext();
+  const { nowMs } = authenticator.tokenContext();
   return [...accounts.directory.current.people].map(([name, person]) => {
     const { issuer, subject, lastLoginMs } = person;
-    const logins = usableLogins(person, keys, nowMs).length;
+    const logins = usableLogins(person, accounts.directory.current.keyRecords, nowMs).length;
     return { name, kind: "sso", issuer, subject, lastLogin: new Date(lastLoginMs).toISOString(), logins };
   });
 }

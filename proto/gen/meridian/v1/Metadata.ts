@@ -10,6 +10,8 @@ import type { AwaitWritesAnswer as _meridian_v1_AwaitWritesAnswer, AwaitWritesAn
 import type { AwaitWritesRequest as _meridian_v1_AwaitWritesRequest, AwaitWritesRequest__Output as _meridian_v1_AwaitWritesRequest__Output } from '../../meridian/v1/AwaitWritesRequest.ts';
 import type { ClaimFrame as _meridian_v1_ClaimFrame, ClaimFrame__Output as _meridian_v1_ClaimFrame__Output } from '../../meridian/v1/ClaimFrame.ts';
 import type { ClaimRequest as _meridian_v1_ClaimRequest, ClaimRequest__Output as _meridian_v1_ClaimRequest__Output } from '../../meridian/v1/ClaimRequest.ts';
+import type { ClusterKeysAnswer as _meridian_v1_ClusterKeysAnswer, ClusterKeysAnswer__Output as _meridian_v1_ClusterKeysAnswer__Output } from '../../meridian/v1/ClusterKeysAnswer.ts';
+import type { ClusterKeysRequest as _meridian_v1_ClusterKeysRequest, ClusterKeysRequest__Output as _meridian_v1_ClusterKeysRequest__Output } from '../../meridian/v1/ClusterKeysRequest.ts';
 import type { DemandRequest as _meridian_v1_DemandRequest, DemandRequest__Output as _meridian_v1_DemandRequest__Output } from '../../meridian/v1/DemandRequest.ts';
 import type { DemandResponse as _meridian_v1_DemandResponse, DemandResponse__Output as _meridian_v1_DemandResponse__Output } from '../../meridian/v1/DemandResponse.ts';
 import type { EdgeRecordsAnswer as _meridian_v1_EdgeRecordsAnswer, EdgeRecordsAnswer__Output as _meridian_v1_EdgeRecordsAnswer__Output } from '../../meridian/v1/EdgeRecordsAnswer.ts';
@@ -68,6 +70,15 @@ export interface MetadataClient extends grpc.Client {
   ClaimTags(argument: _meridian_v1_ClaimRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ClaimFrame__Output>;
   claimTags(argument: _meridian_v1_ClaimRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ClaimFrame__Output>;
   claimTags(argument: _meridian_v1_ClaimRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ClaimFrame__Output>;
+  
+  ClusterKeys(argument: _meridian_v1_ClusterKeysRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ClusterKeysAnswer__Output>): grpc.ClientUnaryCall;
+  ClusterKeys(argument: _meridian_v1_ClusterKeysRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ClusterKeysAnswer__Output>): grpc.ClientUnaryCall;
+  ClusterKeys(argument: _meridian_v1_ClusterKeysRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ClusterKeysAnswer__Output>): grpc.ClientUnaryCall;
+  ClusterKeys(argument: _meridian_v1_ClusterKeysRequest, callback: grpc.requestCallback<_meridian_v1_ClusterKeysAnswer__Output>): grpc.ClientUnaryCall;
+  clusterKeys(argument: _meridian_v1_ClusterKeysRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ClusterKeysAnswer__Output>): grpc.ClientUnaryCall;
+  clusterKeys(argument: _meridian_v1_ClusterKeysRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ClusterKeysAnswer__Output>): grpc.ClientUnaryCall;
+  clusterKeys(argument: _meridian_v1_ClusterKeysRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ClusterKeysAnswer__Output>): grpc.ClientUnaryCall;
+  clusterKeys(argument: _meridian_v1_ClusterKeysRequest, callback: grpc.requestCallback<_meridian_v1_ClusterKeysAnswer__Output>): grpc.ClientUnaryCall;
   
   Demand(argument: _meridian_v1_DemandRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
   Demand(argument: _meridian_v1_DemandRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
@@ -207,6 +218,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   ClaimTags: grpc.handleServerStreamingCall<_meridian_v1_ClaimRequest__Output, _meridian_v1_ClaimFrame>;
   
+  ClusterKeys: grpc.handleUnaryCall<_meridian_v1_ClusterKeysRequest__Output, _meridian_v1_ClusterKeysAnswer>;
+  
   Demand: grpc.handleUnaryCall<_meridian_v1_DemandRequest__Output, _meridian_v1_DemandResponse>;
   
   DescribeImage: grpc.handleUnaryCall<_meridian_v1_ImageRequest__Output, _meridian_v1_ImageState>;
@@ -244,6 +257,7 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   AuditLane: MethodDefinition<_meridian_v1_AuditLaneRequest, _meridian_v1_AuditLaneFrame, _meridian_v1_AuditLaneRequest__Output, _meridian_v1_AuditLaneFrame__Output>
   AwaitWrites: MethodDefinition<_meridian_v1_AwaitWritesRequest, _meridian_v1_AwaitWritesAnswer, _meridian_v1_AwaitWritesRequest__Output, _meridian_v1_AwaitWritesAnswer__Output>
   ClaimTags: MethodDefinition<_meridian_v1_ClaimRequest, _meridian_v1_ClaimFrame, _meridian_v1_ClaimRequest__Output, _meridian_v1_ClaimFrame__Output>
+  ClusterKeys: MethodDefinition<_meridian_v1_ClusterKeysRequest, _meridian_v1_ClusterKeysAnswer, _meridian_v1_ClusterKeysRequest__Output, _meridian_v1_ClusterKeysAnswer__Output>
   Demand: MethodDefinition<_meridian_v1_DemandRequest, _meridian_v1_DemandResponse, _meridian_v1_DemandRequest__Output, _meridian_v1_DemandResponse__Output>
   DescribeImage: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageState, _meridian_v1_ImageRequest__Output, _meridian_v1_ImageState__Output>
   EdgeRecords: MethodDefinition<_meridian_v1_EdgeRecordsRequest, _meridian_v1_EdgeRecordsAnswer, _meridian_v1_EdgeRecordsRequest__Output, _meridian_v1_EdgeRecordsAnswer__Output>

@@ -1,0 +1,91 @@
+import { SECRETS_API } from "../../../../shared/api/secrets.ts";
+import { isSecretName, SECRET_BYTES_MAX, SECRET_NAME_RULE } from "../../../../shared/auth/secret-name.ts";
+import { formatSize } from "../../../../shared/format.ts";
+import { decodeSecret, NOT_TEXT } from "../../../platform/files/secret-file.ts";
+import { printChange } from "../../access/print-change.ts";
+import type { CliCommand, ConfirmOptions, ServerOptions } from "../../options.ts";
+import { printCall } from "../../remote/find-server.ts";
+import { type CliError, usageError } from "../../terminal/cli-error.ts";
+import { askLine, confirm, isInteractive } from "../../terminal/prompt.ts";
+import type { Session } from "../../terminal/session.ts";
+import { formatTable } from "../../terminal/table.ts";
+import { addExamples, apiCommand } from "./api-command.ts";
+
+/** UTF-16 takes twice the bytes, and line ends are dropped. Reading stops here, because the input may be endless. */
+const INPUT_BYTES_MAX = 3 * SECRET_BYTES_MAX;
+
+export function define(program: CliCommand, session: Session): void {
+  const parent = program
+    .command("secret")
+    .description("Manage the secrets that the policy names. Every member gets them, and nothing shows their values.");
+
+  apiCommand(parent, "set <name>", "Set a secret to the text on standard input, without its last line ends.").action(
+    async (name: string, options: ServerOptions) => {
+      const input = { params: paramsOf(name), json: { value: await readValue(session) } };
+      await printChange(session, options, [SECRETS_API.set, input], () => `set the secret ${name}\n`);
+    },
+  );
+
+  apiCommand(parent, "list", "List the secrets, who set each, and what uses it.").action(
+    async (options: ServerOptions) => {
+      await printCall(session, options, [SECRETS_API.list, {}], ({ secrets }) =>
+        formatTable(
+          ["NAME", "STATE", "SET", "BY", "USED BY"],
+          secrets.map(({ name, state, set, usedBy }) => [
+            name,
+            state,
+            set?.at ?? "",
+            set?.actor ?? "",
+            usedBy.join(", "),
+          ]),
+        ),
+      );
+    },
+  );
+
+  apiCommand(parent, "rm <name>", "Remove a secret that nothing uses.")
+    .yesOption()
+    .action(async (name: string, options: ConfirmOptions) => {
+      const params = paramsOf(name);
+      await confirm(session, `Remove the secret ${name}? This cannot be undone.`, options.yes);
+      await printChange(session, options, [SECRETS_API.remove, { params }], () => `removed the secret ${name}\n`);
+    });
+
+  addExamples(parent, [
+    ["meridian secret set hub-login < login.txt", "USER:PASSWORD, for credentialsSecret in the policy"],
+    ["meridian secret list", "without their values"],
+    ["meridian secret rm hub-login", "once the policy no longer names it"],
+  ]);
+}
+
+/** A wrong name is neither quoted nor sent, because it may be the value, and servers log their paths. */
+function paramsOf(name: string): { readonly secret: string } {
+  if (isSecretName(name)) return { secret: name };
+  throw usageError(`give ${SECRET_NAME_RULE}`, "the value comes from standard input");
+}
+
+async function readValue(session: Session): Promise<string> {
+  const value = isInteractive(session)
+    ? await askLine(session, "Value: ", { isSecret: true })
+    : decodeSecret(await readInput(session));
+  if (value === undefined) throw usageError(`the value ${NOT_TEXT}`, "encode a binary key first, as with base64");
+  if (value === "") throw usageError("no value was given", "pipe it into the command");
+  if (Buffer.byteLength(value) > SECRET_BYTES_MAX) throw tooLarge();
+  return value;
+}
+
+async function readInput({ input }: Session): Promise<Buffer> {
+  let bytes = Buffer.of();
+  for await (const chunk of input) {
+    bytes = Buffer.concat([bytes, Buffer.from(chunk)]);
+    if (bytes.length > INPUT_BYTES_MAX) throw tooLarge();
+  }
+  return bytes;
+}
+
+function tooLarge(): CliError {
+  return usageError(
+    `a secret has at most ${formatSize(SECRET_BYTES_MAX)}`,
+    "check what you have piped into the command",
+  );
+}
