@@ -18,6 +18,10 @@ const RECORD = Type.Object({
   agoMs: Type.Number(),
   robot: Type.Optional(Type.String()),
   start: Type.Optional(EdgeStartSchema),
+  /** The globs that its robot may pull, or could at an earlier report. */
+  grants: Type.Optional(Type.Array(Type.String())),
+  /** The entry of what seems to be this site before a reinstall, and the Unix time of this entry's first report. */
+  replaces: Type.Optional(Type.Object({ id: Type.String(), sinceMs: Type.Number() })),
   /** Absent in the tombstone of a removed edge. */
   status: Type.Optional(EdgeStatusSchema),
   answers: EdgeAnswersSchema,

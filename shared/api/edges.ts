@@ -94,6 +94,7 @@ export type EdgeStart = Static<typeof EdgeStartSchema>;
 const EdgeReportSchema = Type.Object({
   instance: ID,
   start: Type.Optional(EdgeStartSchema),
+  isCopy: Type.Optional(flag("It has changed its `instance` after `isClone`, so it is no reinstalled site.")),
   status: EdgeStatusSchema,
   answers: EdgeAnswersSchema,
   pulls: Type.Array(Type.Object({ repository: NAME, reference: NAME, agoMs: count("Age of the last pull.") }), {

@@ -33,7 +33,11 @@ export function listEdges({ edgeTable, accounts, clock }: ListEdgesDeps): EdgeJs
   return describeEdges(edges, clock.wallMs());
 }
 
-function accessProblem({ directory }: ListEdgesDeps["accounts"], robot: string, followed: Glob): string | undefined {
+export function accessProblem(
+  { directory }: ListEdgesDeps["accounts"],
+  robot: string,
+  followed: Glob,
+): string | undefined {
   const { byName, rights } = directory.current;
   if (!byName.has(robot)) return `its robot ${robot} has been removed`;
   const mayPull = rights.globsOf(robot, "pull").some((granted) => mayOverlap(granted, followed));

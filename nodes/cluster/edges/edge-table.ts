@@ -76,8 +76,21 @@ export class EdgeTable {
     return record !== undefined && isKnown(record) ? record : undefined;
   }
 
+  wasRemoved(id: string): boolean {
+    return this.#entries.has(id) && this.get(id) === undefined;
+  }
+
   all(): readonly KnownEdge[] {
     return Array.from(this.#entries.values(), (entry) => this.#recordOf(entry)).filter(isKnown);
+  }
+
+  /** Returns up to two of the edges with this robot and `node`. */
+  named(robot: string | undefined, node: string): readonly EdgeRecord[] {
+    const records = this.#entries.values().map(({ record }) => record);
+    return records
+      .filter((one) => one.robot === robot && one.status?.node === node)
+      .take(2)
+      .toArray();
   }
 
   countOf(robot: string): number {

@@ -27,11 +27,14 @@ import type { EdgeExchange } from "../../cluster/edges/edge-exchange.ts";
 import type { EdgeTable } from "../../cluster/edges/edge-table.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { Ports } from "../../ports/ports.ts";
+import { replaceFormerEntry } from "./reinstalled-edges.ts";
 
 export const EDGES_MAX = 5_000;
 const EDGES_PER_ROBOT_MAX = 2_000;
+/** Keeps a record small. The revocation of a further grant is noticed only if it leaves the edge nothing to pull. */
+const GRANTS_KEPT_MAX = 32;
 
-type Deps = Pick<Ports, "telemetry"> & {
+type Deps = Pick<Ports, "clock" | "telemetry"> & {
   readonly accounts: Pick<Accounts, "phase" | "directory">;
   readonly policy: Pick<PolicyView, "current">;
   readonly edgeTable: EdgeTable;
@@ -70,11 +73,12 @@ export async function acceptEdgeReport(
   const answers = report.answers
     .filter((answer) => questions.some((question) => question.id === answer.id))
     .map((answer) => ({ id: answer.id, ...(answer.digest === undefined ? {} : { digest: answer.digest }) }));
+  const status = parseStatus(report.status);
+  const grants = robot === undefined ? undefined : grantsSoFar(deps, robot, known?.grants);
   const record = {
     id,
-    ...(robot === undefined ? {} : { robot }),
-    ...(start && { start }),
-    status: parseStatus(report.status),
+    ...defined({ robot, start, grants, replaces: replaceFormerEntry(deps, { id, robot, report }) }),
+    status,
     answers,
   };
   edgeTable.write({ ...record, ...(report.pulls.length === EDGE_PULLS_MAX && { hasMorePulls: true }) });
@@ -89,6 +93,11 @@ export async function acceptEdgeReport(
   const { forgetDeletesAfterMs } = deps.policy.current();
   const grantsHash = robot === undefined ? undefined : grantsHashOf(deps, robot);
   return { periodMs, questions, pullsRecorded, ...defined({ forgetDeletesAfterMs, grantsHash }) };
+}
+
+function grantsSoFar({ accounts }: Deps, robot: string, earlier: readonly string[] = []): string[] {
+  const current = accounts.directory.current.rights.globsOf(robot, "pull").map(({ pattern }) => pattern);
+  return [...new Set([...earlier, ...current])].slice(0, GRANTS_KEPT_MAX);
 }
 
 /** Covers each grant's write, because the edge also misses pushes if a grant ends and returns between two reports. */

@@ -72,6 +72,7 @@ export class EdgeReporter {
   #failures = 0;
   #lastReceipt: EdgeReceipt | undefined;
   #hasWarned = false;
+  #isCopy = false;
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -151,6 +152,7 @@ export class EdgeReporter {
   async #replaceInstance(): Promise<void> {
     const { metadata, random, telemetry } = this.#deps;
     this.#instance = await saveEdgeInstance(metadata, Buffer.from(random.bytes(8)).toString("hex"));
+    this.#isCopy = true;
     telemetry.log("warn", "a copy of this data directory has reported to the hub; this edge gets a new entry", {});
     this.#scheduleIn(0);
   }
@@ -159,7 +161,7 @@ export class EdgeReporter {
   async #send(content: EdgeReport, timeoutMs: number, signal?: AbortSignal): Promise<EdgeReceipt | Failure> {
     const { upstreams, hub, timers, telemetry, metadata } = this.#deps;
     const { origin, boot, nonce } = metadata.self;
-    const report = { ...content, start: { origin, boot, nonce } };
+    const report = { ...content, start: { origin, boot, nonce }, ...(this.#isCopy && { isCopy: true }) };
     const send = async (deadline: AbortSignal): Promise<EdgeReceipt | Failure> => {
       try {
         const { meridianApi } = await upstreams.load();

@@ -12,7 +12,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
-import { listEdges, shortNameOf } from "../../cluster/edges/describe-edges.ts";
+import { accessProblem, listEdges, shortNameOf } from "../../cluster/edges/describe-edges.ts";
 import type { EdgeExchange } from "../../cluster/edges/edge-exchange.ts";
 import type { EdgeTable } from "../../cluster/edges/edge-table.ts";
 import { pause } from "../../cluster/runtime/deadline.ts";
@@ -35,6 +35,7 @@ type Deps = Pick<Ports, "clock" | "timers"> &
 
 /** `edges` is "all", or a glob on their names. */
 type EdgeWaitRequest = WaitRequest & { readonly edges: string; readonly isAnonymous?: boolean };
+type SelectedEdge = EdgeJson & { readonly isRevoked?: boolean };
 type EdgeWaitOutcome = WaitOutcome & { readonly edges: AwaitedEdgeJson[] };
 
 /**
@@ -86,9 +87,9 @@ export async function waitForEdges(
   }
 }
 
-/** An entry that may have been replaced is still awaited: it could also be a second site that is switched off. */
+/** An entry that `reinstalled-edges.ts` has kept is still awaited: it could be a second site that is switched off. */
 function describeAwaited(
-  edges: readonly EdgeJson[],
+  edges: readonly SelectedEdge[],
   answers: ReadonlyMap<string, EdgeAnswer>,
   digest: Digest | undefined,
 ): AwaitedEdgeJson[] {
@@ -125,18 +126,24 @@ async function selectEdges(
   deps: Deps,
   { repo, reference, edges }: EdgeWaitRequest,
   globs: Map<string, Glob>,
-): Promise<readonly EdgeJson[]> {
+): Promise<readonly SelectedEdge[]> {
   const tags = reference.kind === "tag" ? [reference.tag] : await deps.reader.tagsAt(repo, reference.digest);
   const matches = (pattern: string, names: readonly string[]): boolean =>
     names.some((name) => globs.getOrInsertComputed(pattern, compileGlob).matches(name));
-  return listEdges(deps).filter(
+  const following = listEdges(deps).filter(
     (edge) =>
       (edges === "all" || matches(edges, [edge.name, shortNameOf(edge)])) &&
       matches(edge.match, [repo]) &&
       // For an untagged image, the hub cannot evaluate an edge's tag filter.
-      (edge.tags === undefined || tags.length === 0 || matches(edge.tags, tags)) &&
-      !isDenied(deps, edge, repo),
+      (edge.tags === undefined || tags.length === 0 || matches(edge.tags, tags)),
   );
+  // An edge that has lost its access goes on serving what it has. One with `**` and a narrow grant never had the image.
+  return following.flatMap((edge) => {
+    if (!isDenied(deps, edge, repo)) return edge;
+    const hadGrant = deps.edgeTable.get(edge.id)?.grants?.some((pattern) => matches(pattern, [repo])) === true;
+    const problem = accessProblem(deps.accounts, edge.robot ?? "", globs.getOrInsertComputed(edge.match, compileGlob));
+    return hadGrant || problem !== undefined ? { ...edge, isRevoked: true } : [];
+  });
 }
 
 /** Whether the edge's robot may not pull `repo`. An edge whose robot was deleted still serves, so it is awaited. */
@@ -149,10 +156,11 @@ function isDenied(deps: Deps, { robot }: EdgeJson, repo: RepositoryName): boolea
 
 /** Leaves the edge's `problem` out, which may name a repository that the caller may not see. */
 function whyNotReached(
-  { state, isStopped }: EdgeJson,
+  { state, isStopped, isRevoked }: SelectedEdge,
   answer: EdgeAnswer | undefined,
   digest: Digest | undefined,
 ): string | undefined {
+  if (isRevoked === true) return "its robot may no longer pull the image";
   if (isStopped === true) return "it has been shut down";
   if (state === "silent") return "it has stopped reporting";
   if (answer === undefined) return "it has not answered yet";

@@ -150,25 +150,57 @@ test("an edge keeps its entry, however often it restarts between two reports", a
   }
 });
 
-test("after each reinstall, a wait and an ambiguous removal point to the old entry", async () => {
+test("a reinstalled edge replaces its entry: at once after a clean stop, and else when that is silent", async () => {
   const { cluster, world, eu, edge } = await startHub(["eu-1"]);
+  await edge.shutDown();
+  const { edge: second } = await cluster.startEdge("shop-1");
+  expect(await world.run(waiting(eu))).toEqual([true, "shop-1: reached"]);
+
+  await second.crash();
+  await cluster.startEdge("shop-1");
   const { manageEdges, waitForEdges } = eu.node.operations;
   const request = { repo, reference: parseReference("stable"), regions: "all", level: "known", edges: "all" } as const;
-  let site = edge;
-  for (let round = 0; round < 4; round += 1) {
-    const old = `shop-1.${(await world.run(manageEdges.list(SIGNAL))).edges[0]?.id}`;
-    await site.stop();
-    site = (await cluster.startEdge("shop-1")).edge;
+  const { edges } = await world.run(waitForEdges({ ...request, timeoutMs: 20_000 }, SIGNAL));
+  const old = edges.filter(({ mayBeReplaced }) => mayBeReplaced === true);
+  expect(old).toMatchObject([{ reached: false }]);
+  await expect(world.run(manageEdges.remove("shop-1", SIGNAL))).rejects.toMatchObject({
+    detail: { hint: expect.stringContaining(old[0]?.name ?? "") },
+  });
 
-    const { edges } = await world.run(waitForEdges({ ...request, timeoutMs: 20_000 }, SIGNAL));
+  await world.runFor(EDGE_SILENT_MS);
+  expect(await world.run(waiting(eu))).toEqual([true, "shop-1: reached"]);
+});
 
-    expect(edges.filter(({ mayBeReplaced }) => mayBeReplaced === true).map(({ name }) => name)).toEqual([old]);
-    await expect(world.run(manageEdges.remove("shop-1", SIGNAL))).rejects.toMatchObject({
-      detail: { hint: expect.stringContaining(old) },
-    });
-    await world.run(manageEdges.remove(old, SIGNAL));
-    expect(await world.run(waiting(eu))).toEqual([true, "shop-1: reached"]);
+test("two sites with one name are both awaited once both have run, also while one is off", async () => {
+  const { cluster, world, eu, edge } = await startHub(["eu-1"]);
+  await edge.shutDown();
+  const { edge: second } = await cluster.startEdge("shop-2", {}, { node: "shop-1" });
+  await world.runFor(10_000);
+  await second.shutDown();
+
+  await edge.start();
+
+  const [isReached, ...edges] = await world.run(waiting(eu));
+  const reasons = new Set(edges.map((line) => String(line).split(": ")[1]));
+  expect([isReached, reasons]).toEqual([false, new Set(["reached", "it has been shut down"])]);
+});
+
+test("a disk that returns after its clone has run and stopped does not replace that clone", async () => {
+  const { cluster, world, eu, edge } = await startHub(["eu-1"]);
+  await edge.stop();
+  const clone = new Member(cluster, "shop-2");
+  for await (const rows of edge.kv.entries({ from: Uint8Array.of(0), to: Uint8Array.of(255) })) {
+    await clone.kv.commit(rows.map((row) => ({ kind: "put", ...row })));
   }
+  cluster.upstreams.hubLinkOf("shop-2").routeTo(eu);
+  await clone.start({ config: { node: "shop-1", join: [], follow: { url: "https://hub.test" } } });
+  await world.runFor(20_000);
+  await clone.shutDown();
+
+  await edge.start();
+  await world.runFor(20_000);
+
+  expect(await listAt(eu)).toHaveLength(2);
 });
 
 test("a wait at any node is for the edges that follow the image, and fails if there is none", async () => {
