@@ -2,7 +2,6 @@
 
 import { stringify } from "yaml";
 import { CLIENT_REGION_HEADER } from "../../../shared/cluster/client-region.ts";
-import { DOCKER_HUB, isDockerHub } from "../../../shared/oci/docker-hub.ts";
 
 /** `host` is the registry host in the original names of the upstream's images, such as docker.io. */
 export type MirroredUpstream = { readonly host: string; readonly prefix: string; readonly url: string };
@@ -56,18 +55,18 @@ function containerd(mirrors: Mirrors): MirrorFile {
     `dial_timeout = ${quote(DIAL_TIMEOUT)}`,
     ...common,
   ]);
-  // Only pushes go to the upstream itself: a pull that fell back to it would bypass `allow` and the gates.
-  if (upstream !== undefined) hosts.push("", `[host.${quote(originOf(upstream))}]`, 'capabilities = ["push"]');
+  // An upstream is not listed even for pushes. containerd 1, 2.1 and 2.2, and others before 2.0.15, 2.3.8 and 2.4.3, fetch
+  // from every host whatever its capabilities (core/remotes/docker/fetcher.go), and would so bypass `allow` and the gates.
+  // The top of the file is limited too, or a push that is meant for the upstream would go to `server`.
+  const pullOnly = upstream === undefined ? [] : ['capabilities = ["pull", "resolve"]'];
   const writable = endpoints.filter(({ origin }) => !readOnly.includes(origin));
   const server = (upstream === undefined ? [...writable, ...endpoints] : endpoints)
     .slice(0, 1)
     .map(({ origin }) => `server = ${quote(origin)}`);
-  return { path: `/etc/containerd/certs.d/${registry}/hosts.toml`, lines: [...server, ...common, ...hosts] };
-}
-
-function originOf({ host, url }: MirroredUpstream): string {
-  if (isDockerHub(host)) return `https://${DOCKER_HUB}`;
-  return new URL(url).host === host ? new URL(url).origin : `https://${host}`;
+  return {
+    path: `/etc/containerd/certs.d/${registry}/hosts.toml`,
+    lines: [...server, ...pullOnly, ...common, ...hosts],
+  };
 }
 
 /** Source: containers-registries.conf(5). The primary location is tried last. */

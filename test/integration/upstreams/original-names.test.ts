@@ -208,10 +208,7 @@ test("config client writes each runtime's file for the upstreams", async () => {
   });
   expect((await print("podman")).out).toContain(`prefix = "${quay.host}"\nlocation = "${node.registry}/quay"`);
   expect((await print("containerd")).err).toContain(`--registry docker.io, --registry ${quay.host}`);
-  expect((await print(`containerd --registry ${quay.host}`)).out).toContain(
-    `[host."${quay.url}"]\ncapabilities = ["push"]`,
-  );
-  expect((await print(`containerd --registry ${quay.host}`)).out).toMatch(/\["push"\]\n$/);
+  expect((await print(`containerd --registry ${quay.host}`)).out).not.toContain(quay.url);
   expect(JSON.parse((await print(`docker --mirror https://hub.test,${mirror.port}`)).out)).toEqual({
     "registry-mirrors": ["https://hub.test", `http://127.0.0.1:${mirror.port}`],
   });

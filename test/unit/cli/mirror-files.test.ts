@@ -15,3 +15,17 @@ test("containerd soon gives up on a silent node, but not on its last resort", ()
     ...settings,
   ]);
 });
+
+test("containerd's file for an upstream names only the cluster, and takes no pushes", () => {
+  const upstreams = [{ host: "quay.test", prefix: "quay", url: "https://quay.test" }];
+  const mirrors = { registry: "quay.test", endpoints: [new URL("https://eu.test")], caPath: undefined, upstreams };
+
+  expect(MIRROR_FILES.containerd(mirrors).lines).toEqual([
+    'server = "https://eu.test"',
+    'capabilities = ["pull", "resolve"]',
+    "",
+    '[host."https://eu.test"]',
+    'capabilities = ["pull", "resolve"]',
+    'dial_timeout = "3s"',
+  ]);
+});
