@@ -114,6 +114,8 @@ images-in-use:
   Nor does it delete an image:
     - simulation/policy/in-use-unlisted: stays with its platforms and signature until that list is reported or removed
     - simulation/policy/in-use-edges: what a cut-off edge has deployed stays at the hub and at the edge
+  "`meridian rm` refuses":
+    - integration/cli/in-use: rm refuses an image in use without --force
   The list's region stores:
     - simulation/policy/in-use: stores %s whole, with its signature
     - simulation/policy/in-use: stores nothing if it is never

@@ -111,7 +111,7 @@ export function decideRetention(
   ages: Ages,
 ): RetentionDecision {
   const listed = listedImages(facts);
-  const isInUse = usageCheck(facts, listed, pulls, ages);
+  const isInUse = usageCheck(facts, pulls, ages);
   // A push inferred from a HEAD keeps its own tag and displaces no other: looking up old tags must not expire new ones.
   const renewed = withSkippedPushes(facts, pulls);
   const candidates = expiredTags(policy, facts, ages);
@@ -154,15 +154,14 @@ export function decideRetention(
 /** Returns a check of whether a name is leased, may be running, or may have been pulled within `pulledForMs`. */
 function usageCheck(
   facts: RepositoryFacts,
-  listed: ReadonlySet<Tag | Digest>,
   pulls: PullFacts,
   ages: Ages,
 ): (name: Tag | Digest, pulledForMs: number) => boolean {
-  const leased = leasedManifests(facts, pulls, ages).union(listed);
-  const mayBeRunning = usedSinceReport(facts, pulls);
+  const leased = leasedManifests(facts, pulls, ages);
+  const isRunning = mayBeRunning(facts, pulls);
   const usedWithin = new Map<number, ReadonlySet<Tag | Digest>>();
   return (name, pulledForMs) => {
-    if (leased.has(name) || mayBeRunning(name)) return true;
+    if (leased.has(name) || isRunning(name)) return true;
     if (pulledForMs <= 0) return false;
     const mayHaveLostPulls = pulls.completeSinceMs > 0 && !ages.hasAge(pulls.completeSinceMs, pulledForMs);
     if (mayHaveLostPulls) return true;
@@ -246,6 +245,15 @@ export function usedSince(
   return used;
 }
 
+/** Returns the check by which retention, `unusedFor` and `prune` spare a name: it is listed, or was pulled since a report. */
+export function mayBeRunning(
+  facts: Parameters<typeof listedImages>[0] & Pick<RepositoryFacts, "reportedMs">,
+  pulls: PullFacts,
+): (name: Tag | Digest) => boolean {
+  const [listed, isUsed] = [listedImages(facts), usedSinceReport(facts, pulls)];
+  return (name) => listed.has(name) || isUsed(name);
+}
+
 /**
  * Returns a check of whether a name may have been pulled since `reportedMs`. Such an image may have been deployed, and
  * only the next report can tell. This holds before a list counts as silent too: a rollback deploys an image that has
@@ -272,7 +280,7 @@ export function leasedManifests(
 }
 
 /** Returns the listed tags and manifests, with the indexes that carry their signatures. */
-export function listedImages(
+function listedImages(
   facts: Parameters<typeof usedSince>[0] & Pick<RepositoryFacts, "tags" | "listed">,
 ): ReadonlySet<Tag | Digest> {
   const { tags, listed = new Set<Tag | Digest>() } = facts;

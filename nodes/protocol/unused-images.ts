@@ -14,12 +14,11 @@ import type { Ages } from "./ages.ts";
 import {
   type Expired,
   leasedManifests,
-  listedImages,
+  mayBeRunning,
   type PullFacts,
   type RepositoryFacts,
   type TagFacts,
   usedSince,
-  usedSinceReport,
 } from "./retention.ts";
 
 export type CachedManifest = {
@@ -66,11 +65,8 @@ export function decideUnused(
   // An index may carry the signature that lets a pinned image pass the gate.
   for (const digest of kept) for (const parent of parentsOf.get(digest) ?? []) kept.add(parent);
   const used = usedSince({ manifests }, { pulledMs: usedMs }, sinceMs);
-  const running = listedImages({ manifests, listed, tags: [...manifests.values()].flatMap(({ tags }) => tags) });
-  for (const name of used.union(running).union(leasedManifests({ manifests }, pulls, ages))) {
-    if (isDigest(name)) kept.add(name);
-  }
-  for (const digest of manifests.keys().filter(usedSinceReport({ manifests, reportedMs }, pulls))) kept.add(digest);
+  for (const name of used.union(leasedManifests({ manifests }, pulls, ages))) if (isDigest(name)) kept.add(name);
+  for (const digest of runningManifests({ manifests, listed, reportedMs }, pulls)) kept.add(digest);
   for (const digest of kept) for (const dependent of dependentsOf(manifests.get(digest))) kept.add(dependent);
 
   const terms = { rule, pulledForMs: rule.unusedForMs };
@@ -90,6 +86,18 @@ export function decideUnused(
     ages.dueMs(oldestMs, rule.unusedForMs),
   );
   return { expired, nextMs };
+}
+
+/** Returns the cached manifests that may be running, with their children and attachments. */
+export function runningManifests(
+  facts: CacheFacts & Pick<RepositoryFacts, "listed" | "reportedMs">,
+  pulls: PullFacts,
+): ReadonlySet<Digest> {
+  const { manifests } = facts;
+  const tags = [...manifests.values()].flatMap((manifest) => manifest.tags);
+  const running = new Set(manifests.keys().filter(mayBeRunning({ ...facts, tags }, pulls)));
+  for (const digest of running) for (const dependent of dependentsOf(manifests.get(digest))) running.add(dependent);
+  return running;
 }
 
 function dependentsOf(manifest: CachedManifest | undefined): readonly Digest[] {

@@ -78,6 +78,7 @@ import { listTags } from "../registry/lists/list-tags.ts";
 import { ConditionalDelete } from "../registry/manifests/conditional-delete.ts";
 import { deleteManifest } from "../registry/manifests/delete-manifest.ts";
 import { deleteRepository } from "../registry/manifests/delete-repository.ts";
+import { planDelete } from "../registry/manifests/plan-delete.ts";
 import { PullManifest } from "../registry/manifests/pull-manifest.ts";
 import { PushManifest } from "../registry/manifests/push-manifest.ts";
 import { checkRepeatedPush } from "../registry/manifests/repeated-push.ts";
@@ -391,7 +392,7 @@ function imageWrites(parts: Parts) {
   });
   const deleteOrRefuse = refuseDeletes
     ? refuseDelete
-    : visibleInRegion(parts.region, bind(deleteManifest, { signatures, policy, metadata, probeMiss, auditLog }));
+    : visibleInRegion(parts.region, bind(deleteManifest, { ...core, signatures, policy, probeMiss, auditLog }));
   const undeleteDeps = { ...writeDeps, fetchContent, pushManifest, auditLog };
   const checkWrites = new CheckWrites({ ...writeDeps, signatures, refuseDeletes });
   const rollbackDeps = { ...writeDeps, pushManifest, checkWrites, auditLog, gate: parts.security.gate };
@@ -405,6 +406,7 @@ function imageWrites(parts: Parts) {
     undeleteRepository: bind(undeleteRepository, undeleteDeps),
     listDeleted: bind(listDeleted, undeleteDeps),
     deleteRepository: refuseDeletes ? refuseDelete : bind(deleteRepository, { ...core, auditLog }),
+    planDelete: bind(planDelete, { ...writeDeps, reader: metadata.reader, checkWrites }),
     deleteManifest: deleteOrRefuse,
     deleteAsSeen: new ConditionalDelete({ ...core, deleteManifest: deleteOrRefuse, reader: metadata.reader }),
     deleteBlob: refuseDeletes

@@ -499,7 +499,13 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const cacheDeps = { ...core, fetchBlob, residency, holderCache, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(cacheDeps, policy.current().upstreams);
   const upstreamBlocks = await UpstreamBlocks.open(core);
-  const followDeps = { ...cacheDeps, upstreamBlocks, desiredStateCache: new DesiredStateCache(cacheDeps) };
+  const followDeps = {
+    ...cacheDeps,
+    pulls,
+    edgeTable: lower.edgeTable,
+    upstreamBlocks,
+    desiredStateCache: new DesiredStateCache(cacheDeps),
+  };
   const follow = new Follow({ ...followDeps, arrivals, hubUpstreams, deltaCopies, watchDisk, startCatchUp });
   sync.add(follow);
   core.secrets.onValueChanged((name) => {

@@ -65,6 +65,7 @@ export type UndeletedJson = Static<typeof UndeletedSchema>;
 
 export const DeleteRepositoryQuerySchema = strictObject({
   dryRun: Type.Optional(Type.Literal("true", { description: "Only check and count." })),
+  force: Type.Optional(Type.Literal("true", { description: "Delete even images that a list of images in use names." })),
 });
 
 export const RepositoryDeletedSchema = Type.Object({
@@ -72,6 +73,9 @@ export const RepositoryDeletedSchema = Type.Object({
   manifests: count("Deleted manifests."),
   tags: count("Deleted tags."),
   kept: count("Manifests kept because their image was pushed during the delete."),
+  isCache: Type.Optional(
+    Type.Boolean({ description: "The repository caches an upstream, so pulls fetch its images again." }),
+  ),
   unconfirmed: UNCONFIRMED,
 });
 

@@ -85,6 +85,9 @@ const ReportSchema = strictObject({
     strictObject({
       reference: Type.String({ maxLength: 1024, description: "As the platform has it, with its host." }),
       digest: Type.Optional(Type.String({ maxLength: 256, description: "The running manifest: `sha256:…`." })),
+      isMention: Type.Optional(
+        flag("Only a variable or an argument names it. It is ignored unless the registry has it."),
+      ),
     }),
     { description: `From 1 to ${REPORT_REFERENCES_MAX} references. They replace the list.` },
   ),

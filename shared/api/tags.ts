@@ -60,6 +60,15 @@ const TagStateSchema = Type.Object({
 });
 export type TagStateJson = Static<typeof TagStateSchema>;
 
+const FORCE = Type.Optional(oneOf(["true", "false"], "Delete it even if a list of images in use names it."));
+const DeleteQuerySchema = Type.Object({ force: FORCE });
+
+const DeletePlanSchema = Type.Object({
+  inUse: listOf(Type.String(), "The lists of images in use that name the image."),
+  isCache: flag("The repository caches an upstream, so the next pull fetches the image again."),
+});
+export type DeletePlanJson = Static<typeof DeletePlanSchema>;
+
 const DeleteImageSchema = strictObject({ tags: listOf(Type.String(), "Precondition: all the image's current tags.") });
 
 const DeleteTagSchema = strictObject({
@@ -104,15 +113,23 @@ export const TAGS_API = defineEndpoints("tags", {
   state: { method: "GET", path: "/repositories/<name>/tags/<tag>/state", response: TagStateSchema },
   ofManifest: { method: "GET", path: "/repositories/<name>/manifests/<digest>/names", response: ManifestTagsSchema },
   uses: { method: "GET", path: "/repositories/<name>/manifests/<digest>/uses", response: ManifestUsesSchema },
+  planDelete: {
+    method: "GET",
+    path: "/repositories/<name>/delete-plan",
+    query: Type.Object({ reference: text("A tag or digest."), force: FORCE }),
+    response: DeletePlanSchema,
+  },
   deleteTag: {
     method: "POST",
     path: "/repositories/<name>/tags/<tag>/delete",
+    query: DeleteQuerySchema,
     body: DeleteTagSchema,
     response: DeletedTagsSchema,
   },
   deleteImage: {
     method: "POST",
     path: "/repositories/<name>/manifests/<digest>/delete",
+    query: DeleteQuerySchema,
     body: DeleteImageSchema,
     response: DeletedTagsSchema,
   },

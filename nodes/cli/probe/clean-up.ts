@@ -29,7 +29,9 @@ async function removeImage(image: ProbeImage, http: HttpSender, signal: AbortSig
   const pinned = `${name}@${manifest.digest}`;
   // Unlike a DELETE by digest, this fails if the image has other tags, and first catches up with other nodes.
   const call = { params: { name: target.repo, digest: manifest.digest }, json: { tags: [tag] } };
-  const cause = await errorOf(new ManagementClient(target.base, http).request(TAGS_API.deleteImage, call, signal));
+  const cause = await errorOf(
+    new ManagementClient(target.base, http).request(TAGS_API.deleteImage, { ...call, query: {} }, signal),
+  );
   if (cause === undefined) return [];
 
   const wouldFailAgain = hasExitCode(cause, EXIT.denied, EXIT.timedOut);

@@ -50,12 +50,13 @@
     {/if}
     {#if isCache}
       <p class="note warn">In a cache, a tag is restored only by a pull, if the upstream still has it.</p>
+      <p class="note info">The next pull fetches the image again. To refuse it, add its digest to <code>bans</code>.</p>
     {/if}
   </div>
   <form method="dialog" class="row end">
     <button type="submit">Cancel</button>
     {#if choice === "tag" || !deleteRefusal}
-      <button type="submit" class="bad" value={choice}>Delete {choice}</button>
+      <button type="submit" class="bad" value={choice}>Delete {choice}{inUse ? " anyway" : ""}</button>
     {/if}
   </form>
 </Dialog>

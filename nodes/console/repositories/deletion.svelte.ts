@@ -43,14 +43,20 @@ export class Deletion {
     this.pending = undefined;
     if (pending === undefined || (choice !== "tag" && choice !== "image")) return;
     const { name, tag, digest, tags } = pending;
+    // Only somebody who was told where the image runs overrides the node's refusal.
+    const force = (pending.inUse ?? "") === "" ? "false" : "true";
     await this.action.run(async () => {
       this.done = undefined;
       this.warnings = [];
       if (choice === "tag" && tag !== undefined) {
-        this.warnings = unconfirmedWarnings(await deleteTag(name, tag, digest)).map(sentenceOf);
+        this.warnings = unconfirmedWarnings(await deleteTag(name, tag, digest, force)).map(sentenceOf);
         this.done = { ...pending, undo: { reference: tag, digest }, text: `The tag ${tag} was deleted.` };
       } else if (choice === "image") {
-        const { unconfirmed } = await call(TAGS_API.deleteImage, { params: { name, digest }, json: { tags } });
+        const { unconfirmed } = await call(TAGS_API.deleteImage, {
+          params: { name, digest },
+          query: { force },
+          json: { tags },
+        });
         this.done = {
           ...pending,
           undo: { reference: digest, tags },
@@ -106,9 +112,14 @@ export function undeleteWarnings({ images, failed, unconfirmed }: UndeletedJson)
 }
 
 /** Without a `digest`, keeps a delete that has won a conflict. Returns the members that have not confirmed it. */
-export async function deleteTag(name: string, tag: string, digest: string | undefined): Promise<string[] | undefined> {
+export async function deleteTag(
+  name: string,
+  tag: string,
+  digest: string | undefined,
+  force: "true" | "false" = "false",
+): Promise<string[] | undefined> {
   try {
-    return (await call(TAGS_API.deleteTag, { params: { name, tag }, json: { digest } })).unconfirmed;
+    return (await call(TAGS_API.deleteTag, { params: { name, tag }, query: { force }, json: { digest } })).unconfirmed;
   } catch (cause) {
     throw [404, 412].includes(apiErrorOf(cause).status) ? tagMovedError(tag) : cause;
   }

@@ -29,7 +29,9 @@
     </p>
     {#await whereAnyRuns(name, [...selection.images.keys()]) then inUse}
       {#if inUse}
-        <p class="note warn" role="alert">This includes images that are in use in {inUse}.</p>
+        <p class="note warn" role="alert">
+          This includes images that are in use in {inUse}. They are kept, unless you delete each on its own page.
+        </p>
       {:else if inUse === undefined}
         <p class="note warn" role="alert">The node could not tell whether these images are in use.</p>
       {/if}

@@ -4,6 +4,7 @@ import { defined } from "../../../shared/defined.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName, parseTag, type Reference } from "../../../shared/oci/reference.ts";
+import { upstreamPrefixOf } from "../../registry/policy/upstream-prefixes.ts";
 import type { Undeleted } from "../../registry/undelete/restore-image.ts";
 import { pathParam, type Route } from "../request/call.ts";
 import { parsePage } from "../request/page.ts";
@@ -63,8 +64,14 @@ export const DELETED_ROUTES: readonly Route[] = [
     summary: "Delete every manifest and tag of a repository",
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
-      const request = { repo, actor: call.actor, isDryRun: call.query.dryRun !== undefined };
-      return { name: repo, ...(await operations.deleteRepository(request, call.signal)) };
+      const request = {
+        repo,
+        actor: call.actor,
+        isDryRun: call.query.dryRun !== undefined,
+        force: call.query.force !== undefined,
+      };
+      const isCache = upstreamPrefixOf(operations.policy.current(), repo) !== undefined;
+      return { name: repo, ...(await operations.deleteRepository(request, call.signal)), ...(isCache && { isCache }) };
     },
   }),
 ];

@@ -2,11 +2,12 @@ import { TAGS_API } from "../../../shared/api/tags.ts";
 import { targetOf } from "../../../shared/crdt/register.ts";
 import { defined } from "../../../shared/defined.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
-import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { RollbackRequest } from "../../registry/manifests/rollback-tag.ts";
 import { upstreamPrefixOf } from "../../registry/policy/upstream-prefixes.ts";
 import { type Call, pathParam, type Route } from "../request/call.ts";
+import { expectWriteAllowed } from "../request/read-only.ts";
 import { preconditionOf } from "../response/entity-tag.ts";
 import { versionJson } from "../response/json-fields.ts";
 import { apiRoute, writeApiRoute } from "./api-route.ts";
@@ -75,31 +76,47 @@ export const TAG_ROUTES: readonly Route[] = [
       return { ...uses, ...defined({ isCache, deleteRefusal }) };
     },
   }),
+  apiRoute(TAGS_API.planDelete, {
+    access: "delete",
+    summary: "What a delete of a tag or manifest would affect, or its refusal; changes nothing",
+    handle: async (call, { operations }) => {
+      const repo = parseRepositoryName(pathParam(call, "name"));
+      const { reference, force } = call.query;
+      expectWriteAllowed({ method: "DELETE", path: "/v2/<name>/manifests/<reference>" }, operations.restrictions);
+      return await operations.planDelete({ repo, reference: parseReference(reference), force: force === "true" });
+    },
+  }),
   writeApiRoute(TAGS_API.deleteImage, {
     access: "delete",
-    summary: "Delete a manifest with its tags; 412 unless these are the given ones",
+    summary: "Delete a manifest with its tags; 412 unless these are the given ones, 409 if it is in use",
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       const digest = parseDigest(pathParam(call, "digest"));
       const tags = new Set(call.json.tags.map(parseTag));
-      await operations.deleteAsSeen.run({ repo, digest, tags, actor: call.actor }, call.signal);
+      await operations.deleteAsSeen.run(
+        { repo, digest, tags, actor: call.actor, force: call.query.force === "true" },
+        call.signal,
+      );
       return { tags: [...tags].toSorted() };
     },
   }),
   writeApiRoute(TAGS_API.deleteTag, {
     access: "delete",
-    summary: "Delete a tag; 412 unless it points to the given digest",
+    summary: "Delete a tag; 412 unless it points to the given digest, 409 if its image is in use",
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       const tag = parseTag(pathParam(call, "tag"));
       const digest = call.json.digest === undefined ? undefined : parseDigest(call.json.digest);
-      await operations.deleteAsSeen.run({ repo, digest, tag, actor: call.actor }, call.signal);
+      await operations.deleteAsSeen.run(
+        { repo, digest, tag, actor: call.actor, force: call.query.force === "true" },
+        call.signal,
+      );
       return { tags: [tag] };
     },
   }),
   writeApiRoute(TAGS_API.deleteSeveral, {
     access: "delete",
-    summary: "Delete up to 100 tags or untagged images, each unless it has changed or is protected",
+    summary: "Delete up to 100 tags or untagged images, each unless it has changed, is protected or is in use",
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       const images = call.json.images.map(({ tag, digest }) => ({

@@ -196,7 +196,9 @@ export async function deleteManifest(call: Call, { operations }: HandlerDeps): P
   const repo = parseRepositoryName(pathParam(call, "name"));
   const reference = parseLookupReference(pathParam(call, "reference"));
   const precondition = preconditionOf(call);
-  const token = await operations.deleteManifest({ repo, reference, precondition, actor: call.actor });
+  // Other clients have no way to insist, so only one that asks is refused.
+  const sparesInUse = call.headers["meridian-in-use"] === "refuse";
+  const token = await operations.deleteManifest({ repo, reference, precondition, sparesInUse, actor: call.actor });
   return emptyReply(202, versionHeader(token));
 }
 

@@ -86,6 +86,7 @@ export async function removeManifest(
   repository: Repository,
   reference: Reference,
   signal: AbortSignal,
+  sparesInUse = false,
 ): Promise<Removal> {
   const { client, repo } = repository;
   const readIfNoReferrersApi = async (): Promise<ManifestContent | undefined> => {
@@ -96,7 +97,7 @@ export async function removeManifest(
   };
   // Delete permission does not imply pull permission.
   const content = await unlessRemoteFails(["denied", "notFound"], readIfNoReferrersApi());
-  const removal = await client.remove(repo, reference, signal);
+  const removal = await client.remove(repo, reference, signal, sparesInUse);
   if (content !== undefined) await updateFallbackIndex(repository, content, "remove", signal);
   return removal;
 }

@@ -388,12 +388,13 @@ export class RegistryClient {
   }
 
   /** Removes a tag alone, or a manifest with every tag that names it. Neither is a fallback for the other. */
-  async remove(repo: RepositoryName, reference: Reference, signal: AbortSignal): Promise<Removal> {
+  async remove(repo: RepositoryName, reference: Reference, signal: AbortSignal, sparesInUse = false): Promise<Removal> {
+    const headers = sparesInUse ? { "meridian-in-use": "refuse" } : {};
     const url = this.#manifestUrl(repo, reference);
     const send = async (actions: string) =>
       await this.#request(
         undefined,
-        { method: "DELETE", url, repo, scopes: [`repository:${repo}:${actions}`] },
+        { method: "DELETE", url, repo, headers, scopes: [`repository:${repo}:${actions}`] },
         [200, 202, 204, 404],
         signal,
       );

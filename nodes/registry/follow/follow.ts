@@ -22,6 +22,7 @@ import {
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { type UpstreamRule, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { StartCatchUp } from "../../cluster/health/start-catch-up.ts";
+import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
@@ -45,6 +46,7 @@ type FollowDeps = FollowerDeps &
   ListenDeps & {
     readonly workers: Pick<Workers, "add">;
     readonly policy: Pick<PolicyView, "onChange">;
+    readonly inUse: Pick<InUseLists, "onChange">;
     readonly membership: Pick<Membership, "onChanged">;
     readonly startCatchUp: Pick<StartCatchUp, "check">;
   };
@@ -72,6 +74,9 @@ export class Follow implements SyncWork {
     deps.policy.onChange(() => changed.notify());
     deps.membership.onChanged(() => changed.notify());
     deps.metadata.onReplaced((replacement) => this.#running.size > 0 && this.#noteWrite(replacement));
+    deps.inUse.onChange((repos) => {
+      for (const repository of this.#repositories()) repository.noteReport(repos.has(repository.from.repo));
+    });
     let pauseMs: number | undefined;
     deps.workers.add({
       name: "follow",

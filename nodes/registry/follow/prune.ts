@@ -17,7 +17,8 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { FollowRule } from "../../../shared/policy/sections/follow.ts";
 import { followRuleOf, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
-import type { CacheFacts } from "../../protocol/unused-images.ts";
+import { NO_PULLS } from "../../protocol/retention.ts";
+import { type CacheFacts, runningManifests } from "../../protocol/unused-images.ts";
 import { isPush, readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Store } from "../../storage/rows/view.ts";
@@ -27,6 +28,7 @@ import { desiredStateOf } from "../upstreams/followed-tags.ts";
 import { digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
 import { findLostTags } from "./lost-tags.ts";
 import { PruneRefusedError } from "./problems.ts";
+import { RunningImages, type RunningImagesDeps } from "./running-images.ts";
 import { askForTombstone, recordedDelete } from "./upstream-versions.ts";
 
 const CONCURRENCY = 4;
@@ -34,7 +36,9 @@ const CONCURRENCY = 4;
 const DELETE_PAUSE_MS = 2;
 
 export type StaleDeps = ListingDeps & { readonly store: Store; readonly inUse: Pick<InUseLists, "namesIn"> };
-export type PruneDeps = StaleDeps & DeleteManifestDeps & { readonly policy: Pick<PolicyView, "whyUnsettled"> };
+export type PruneDeps = StaleDeps &
+  DeleteManifestDeps &
+  RunningImagesDeps & { readonly policy: Pick<PolicyView, "whyUnsettled"> };
 
 export type PruneScope = {
   readonly from: FollowedRepository;
@@ -56,6 +60,8 @@ type PruneRun = PruneScope & {
   /** Returns the newest listing, because comparisons continue during a prune. */
   readonly latestListing: () => Listing;
   readonly onPruned: () => void;
+  /** Called for an image that is spared until a list of images in use is reported again. */
+  readonly onSpared: () => void;
 };
 
 type StaleTag = { readonly tag: Tag; readonly digest: Digest };
@@ -100,6 +106,16 @@ export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
   const refusals: string[] = [];
   // With retention's actor prefix, the delete loses against any concurrent write.
   const actor = `${RETENTION_ACTOR_PREFIX}prune of ${upstreamName(from.rule)}`.slice(0, ACTOR_LENGTH_MAX);
+  const running = new RunningImages(deps, {
+    repo: from.repo,
+    readFacts: async () => await factsOf(deps, pruning),
+    signal,
+  });
+  const isSpared = async (digest: Digest): Promise<boolean> => {
+    if (!(await running.has(digest))) return false;
+    pruning.onSpared();
+    return true;
+  };
   const remove = async (request: Omit<DeleteManifestRequest, "repo" | "actor">): Promise<void> => {
     const unsettled = deps.policy.whyUnsettled();
     if (unsettled !== undefined) throw new PruneRefusedError(`nothing is pruned: ${unsettled}`);
@@ -118,7 +134,7 @@ export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
   const tags = pruning.absent.deleted;
   await expectDeleted(deps, pruning, pruning.absent);
   for (const { tag, digest } of tags) {
-    if (pruning.latestListing().tags.has(tag)) continue;
+    if ((await isSpared(digest)) || pruning.latestListing().tags.has(tag)) continue;
     await remove({ reference: { kind: "tag", tag }, precondition: { oneOf: [digest], noneOf: undefined } });
     if (isMeridianWithoutApi) announced.add(digest);
   }
@@ -127,6 +143,7 @@ export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
   for (const digest of listing.tags.size > 0 || isMeridian
     ? await staleManifests(deps, pruning, isMeridianWithoutApi)
     : []) {
+    if (await isSpared(digest)) continue;
     const latest = pruning.latestListing();
     if (latest.versions?.has(digest) ?? latest !== listing) continue;
     await remove({ reference: { kind: "digest", digest }, expectedTags: new Set() });
@@ -154,7 +171,9 @@ async function unlistedTags(deps: StaleDeps, scope: PruneScope): Promise<readonl
   const inUse = deps.inUse.namesIn(from.repo);
   const unlisted = listing.localTags.filter((tag) => !listing.tags.has(tag) && !inUse.has(tag));
   const hasAttachmentTags = unlisted.some((tag) => subjectOfTag(tag) !== undefined);
-  const exempt = hasAttachmentTags ? protectedManifests(deps, await factsOf(deps, scope), scope) : new Set();
+  const facts = hasAttachmentTags || (unlisted.length > 0 && inUse.size > 0) ? await factsOf(deps, scope) : undefined;
+  const exempt = facts === undefined ? new Set() : protectedManifests(deps, facts, scope);
+  const listed = facts === undefined ? new Set() : listedManifests(deps, facts, scope);
   const stale: StaleTag[] = [];
   for (const tag of unlisted) {
     const subject = subjectOfTag(tag);
@@ -162,7 +181,9 @@ async function unlistedTags(deps: StaleDeps, scope: PruneScope): Promise<readonl
     const { versions } = await deps.metadata.reader.register({ kind: "tag", repo: from.repo, tag });
     const localTag = await deps.metadata.reader.tag(from.repo, tag);
     const wasPushed = versions.some((one) => one.value.kind === "tag" && !isFromUpstream(one));
-    if (localTag !== undefined && !wasPushed) stale.push({ tag, digest: localTag.digest });
+    if (localTag !== undefined && !wasPushed && !listed.has(localTag.digest)) {
+      stale.push({ tag, digest: localTag.digest });
+    }
   }
   return stale;
 }
@@ -239,13 +260,21 @@ async function factsOf({ store, policy }: StaleDeps, { from, signal }: PruneScop
 
 /** Returns the manifests that are pushed locally, immutable, in use or tagged outside pruning rules, and their descendants. */
 function protectedManifests(deps: StaleDeps, { manifests }: CacheFacts, { from }: PruneScope): ReadonlySet<Digest> {
-  const inUse = deps.inUse.namesIn(from.repo);
-  const isKept = (tag: Tag): boolean => inUse.has(tag) || followRuleOf(from, tag)?.prunes !== true;
-  const exempt = new Set<Digest>();
+  const isKept = (tag: Tag): boolean => followRuleOf(from, tag)?.prunes !== true;
+  const exempt = new Set(listedManifests(deps, { manifests }, { from }));
   for (const [digest, { isPinned, tags }] of manifests) {
-    if (isPinned || inUse.has(digest) || tags.some(({ tag }) => isKept(tag))) exempt.add(digest);
+    if (isPinned || tags.some(({ tag }) => isKept(tag))) exempt.add(digest);
   }
   return withDescendants({ manifests }, exempt);
+}
+
+/** These are no candidates for pruning. Recent pulls count only just before a delete. */
+function listedManifests(
+  { inUse }: StaleDeps,
+  facts: CacheFacts,
+  { from }: Pick<PruneScope, "from">,
+): ReadonlySet<Digest> {
+  return runningManifests({ ...facts, listed: inUse.namesIn(from.repo) }, NO_PULLS);
 }
 
 function withDescendants({ manifests }: CacheFacts, roots: ReadonlySet<Digest>): ReadonlySet<Digest> {

@@ -86,6 +86,7 @@ export class RepositoryFollower {
   #listProblem: Problem | undefined;
   #pruneProblem: Problem | undefined;
   #tagProblems: ReadonlyMap<string, Problem> = new Map();
+  #awaitsReport = false;
   #state: FollowerState<ToPrune> = IDLE;
 
   constructor(context: RuleContext, from: FollowedRepository) {
@@ -128,6 +129,12 @@ export class RepositoryFollower {
   /** Compares unless the last listing had these verdicts. A failed comparison is retried anyway. */
   noteBlocksHash(hash: string): void {
     if (this.isReconciled && hash !== (this.#listing?.gate?.hash ?? NO_BLOCKS)) this.compareIn(0);
+  }
+
+  /** A list of images in use has been reported or removed. `isChanged`: its images in this repository are others now. */
+  noteReport(isChanged: boolean): void {
+    if (this.#awaitsReport || (isChanged && this.#context.rule.prunes)) this.compareIn(0);
+    this.#awaitsReport = false;
   }
 
   onMissedEvents(): void {
@@ -296,6 +303,7 @@ export class RepositoryFollower {
         confirmed: this.#existingUpstream,
         announced: this.#deletedUpstream,
         onPruned,
+        onSpared: () => void (this.#awaitsReport = true),
         latestListing: () => this.#listing ?? scope.listing,
       };
       this.#pruneProblem = await this.#attempt(async () => await prune(deps, pruning), this.#pruneProblem);

@@ -21,7 +21,7 @@ export type Namesake = OwnReference & { readonly text: string };
 
 export type ClassifiedReferences = {
   readonly own: readonly OwnReference[];
-  /** One for each reference with another host, or none: that may be an alias, an edge, or a mirror setting. */
+  /** One for each reference with another host, or none: that may be an alias, an edge, or a mirror setting. Also mentions. */
   readonly namesakes: readonly Namesake[];
   /** The host of each reference to another registry. */
   readonly foreign: ReadonlyMap<string, string>;
@@ -43,18 +43,24 @@ export function classifyReferences(
   const namesakes: Namesake[] = [];
   const foreign = new Map<string, string>();
   const unrecognized = new Set<string>();
-  for (const { reference, digest: running } of images) {
+  for (const { reference, digest: running, isMention = false } of images) {
     if (running !== undefined && !isDigest(running)) {
       throw invalidReport(`${JSON.stringify(running)} is not a digest: sha256: and 64 digits of 0-9a-f`);
     }
     const name = readImageName(reference);
     if (name === undefined) {
-      unrecognized.add(reference);
+      if (!isMention) unrecognized.add(reference);
       continue;
     }
     const host = normalizeHost(name.registry ?? DEFAULT_HOST);
     const asOurs = canonicalName(upstreams, name.repo);
     const repo = hosts.has(host) ? asOurs : cachedName(upstreams, host, name);
+    if (isMention) {
+      for (const candidate of new Set([repo ?? asOurs, asOurs]).values().filter(isRepositoryName)) {
+        for (const one of referencesTo(candidate, name, running)) namesakes.push({ ...one, text: reference });
+      }
+      continue;
+    }
     if (repo !== undefined && isRepositoryName(repo)) own.push(...referencesTo(repo, name, running));
     else foreign.set(reference, host);
     if (repo === asOurs || !isRepositoryName(asOurs)) continue;

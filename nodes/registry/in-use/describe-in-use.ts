@@ -10,6 +10,7 @@ import type { WatchInUse } from "../../cluster/in-use/watch-in-use.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { type CheckRegionDeps, checkRegion } from "./check-region.ts";
 import { describeMissing } from "./describe-missing.ts";
+import { listsNaming } from "./lists-naming.ts";
 import { type ManageLists, unknownList } from "./manage-lists.ts";
 
 const ALERT_IMAGES_MAX = 10;
@@ -49,17 +50,9 @@ export class DescribeInUse {
 
   /** Returns the lists that have the image, under any name, or an index above it. Calls no other node. */
   async having(repo: RepositoryName, reference: Reference, viewer: Viewer): Promise<InUseListJson[]> {
-    const { inUse, metadata, images } = this.#deps;
-    if (!maySeeNames(viewer.caller, repo) || inUse.namesIn(repo).size === 0) return [];
-    const graph = images.graphOf(repo);
-    const digest =
-      reference.kind === "tag" ? (await metadata.reader.tag(repo, reference.tag))?.digest : reference.digest;
-    const digests = digest === undefined ? [] : [digest, ...(await Array.fromAsync(graph.ancestorsOf(digest)))];
-    const tags = (await Array.fromAsync(digests, async (one) => await graph.tagsOf(one))).flat();
-    const wanted = new Set([...digests, ...tags, ...(reference.kind === "tag" ? [reference.tag] : [])]);
-    const lists = inUse
-      .reported()
-      .filter((list) => inUse.contents.get(list)?.names.get(repo)?.isDisjointFrom(wanted) === false);
+    const { inUse, metadata } = this.#deps;
+    if (!maySeeNames(viewer.caller, repo)) return [];
+    const lists = await listsNaming(inUse, metadata.reader, { repo, reference });
     return await Array.fromAsync(lists, async (list) => await this.#summarize(list, await this.#resolve(list, viewer)));
   }
 

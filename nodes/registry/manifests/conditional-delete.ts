@@ -18,7 +18,7 @@ type Deps = SyncBarrierDeps & {
 type Seen =
   | { readonly tag: Tag; readonly digest: Digest | undefined }
   | { readonly tags: ReadonlySet<Tag>; readonly digest: Digest };
-type DeleteRequest = Seen & { readonly repo: RepositoryName; readonly actor: string };
+type DeleteRequest = Seen & { readonly repo: RepositoryName; readonly actor: string; readonly force?: boolean };
 type BatchDeleteRequest = Pick<DeleteRequest, "repo" | "actor"> & {
   /** An entry without `tag` is an untagged image. */
   readonly images: readonly { readonly tag: Tag | undefined; readonly digest: Digest }[];
@@ -67,13 +67,14 @@ export class ConditionalDelete {
     }
   }
 
-  async #delete({ repo, actor, ...seen }: DeleteRequest): Promise<void> {
+  async #delete({ repo, actor, force = false, ...seen }: DeleteRequest): Promise<void> {
+    const common = { repo, actor, sparesInUse: !force };
     const precondition: Precondition =
       seen.digest === undefined ? { oneOf: undefined, noneOf: "any" } : { oneOf: [seen.digest], noneOf: undefined };
     await this.#deps.deleteManifest(
       "tag" in seen
-        ? { repo, actor, reference: { kind: "tag", tag: seen.tag }, precondition }
-        : { repo, actor, reference: { kind: "digest", digest: seen.digest }, expectedTags: seen.tags },
+        ? { ...common, reference: { kind: "tag", tag: seen.tag }, precondition }
+        : { ...common, reference: { kind: "digest", digest: seen.digest }, expectedTags: seen.tags },
     );
   }
 }

@@ -11,6 +11,7 @@ import { deleteCacheMarks } from "../../storage/images/cache-marks.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
+import { expectNotInUse, type Lists } from "../in-use/lists-naming.ts";
 import { expectDeletable, expectTagWritable } from "../policy/immutable-tags.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { describeTags } from "./audit-detail.ts";
@@ -22,6 +23,8 @@ export type DeleteManifestRequest = {
   readonly precondition?: Precondition;
   /** A delete by digest succeeds only if the manifest has exactly these tags. */
   readonly expectedTags?: ReadonlySet<Tag>;
+  /** Refuses the delete if a list of images in use names the image. */
+  readonly sparesInUse?: boolean;
   /** Runs in the delete's transaction, and throws to refuse it. */
   readonly guard?: (transaction: Transaction) => Promise<void>;
   readonly actor: string;
@@ -31,6 +34,7 @@ export type DeleteManifestDeps = {
   readonly metadata: Metadata;
   /** Absent for deletes that the policy makes, which are not audited. */
   readonly auditLog?: Pick<AuditLog, "appendDelete">;
+  readonly inUse: Lists;
   readonly signatures: Pick<SignatureGuard, "prepare">;
   readonly policy: Pick<PolicyView, "current">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
@@ -43,7 +47,7 @@ export type DeleteManifestDeps = {
  * Source: distribution-spec, "Deleting tags", "Deleting Manifests".
  * Durable when it resolves.
  * @throws {RegistryError} `MANIFEST_UNKNOWN`, or `UNAVAILABLE` if a peer that was asked for it has not answered;
- *   `DENIED` (412) when the precondition fails, (403) for an immutable tag.
+ *   `DENIED` (412) when the precondition fails, (403) for an immutable tag, (409) for an image in use.
  */
 export async function deleteManifest(
   deps: DeleteManifestDeps,
@@ -65,6 +69,7 @@ export async function deleteManifest(
     }
     if (request.precondition !== undefined) await expectPrecondition(transaction, request, request.precondition);
     if (request.guard !== undefined) await request.guard(transaction);
+    if (request.sparesInUse === true) await expectNotInUse(deps.inUse, transaction, request);
     await expectSignaturesKept(transaction);
     if (reference.kind === "tag") {
       await expectTagWritable(transaction, policy.current(), { repo, tag: reference.tag }, undefined);
@@ -86,7 +91,10 @@ export async function deleteManifest(
   return token;
 }
 
-async function isDeletable(reader: MetadataReader, { repo, reference }: DeleteManifestRequest): Promise<boolean> {
+export async function isDeletable(
+  reader: MetadataReader,
+  { repo, reference }: Pick<DeleteManifestRequest, "repo" | "reference">,
+): Promise<boolean> {
   if ((await currentDigest(reader, { repo, reference })) !== undefined) return true;
   return reference.kind === "tag" && hasWinningDelete(await reader.register({ kind: "tag", repo, tag: reference.tag }));
 }

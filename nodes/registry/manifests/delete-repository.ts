@@ -17,15 +17,22 @@ import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
+import { expectNoList, type Lists, listsNamingAny } from "../in-use/lists-naming.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { removeManifest } from "./delete-manifest.ts";
 
 type DeleteRepositoryDeps = SyncBarrierDeps & {
   readonly metadata: Metadata;
+  readonly inUse: Lists;
   readonly auditLog: Pick<AuditLog, "appendDelete">;
   readonly policy: Pick<PolicyView, "current">;
 };
-type DeleteRepositoryRequest = { readonly repo: RepositoryName; readonly actor: string; readonly isDryRun?: boolean };
+type DeleteRepositoryRequest = {
+  readonly repo: RepositoryName;
+  readonly actor: string;
+  readonly isDryRun?: boolean;
+  readonly force?: boolean;
+};
 type Counts = { manifests: number; tags: number; kept: number };
 type Snapshot = ReadonlyMap<Digest, { readonly dot: Dot; readonly tags: number; readonly subjects: readonly Digest[] }>;
 
@@ -33,17 +40,20 @@ const MANIFESTS_PER_TRANSACTION = 16;
 
 /**
  * Durable when it resolves. After a failure, another call deletes the rest.
- * @throws {RegistryError} `NAME_UNKNOWN`; `DENIED` for an immutable tag.
+ * @throws {RegistryError} `NAME_UNKNOWN`; `DENIED` for an immutable tag, and (409) for an image in use without `force`.
  */
 export async function deleteRepository(
   deps: DeleteRepositoryDeps,
-  { repo, actor, isDryRun }: DeleteRepositoryRequest,
+  { repo, actor, isDryRun, force }: DeleteRepositoryRequest,
   signal: AbortSignal,
 ): Promise<Counts> {
   const { metadata } = deps;
   await catchUpBriefly(deps, signal);
   const found = await findManifests(deps, repo, signal);
   if (found.size === 0) throw new RegistryError("NAME_UNKNOWN", { name: repo });
+  if (force !== true) {
+    expectNoList(deps.inUse, await listsNamingAny(deps.inUse, metadata.reader, repo), "some of its images are");
+  }
   if (isDryRun === true) {
     return { manifests: found.size, tags: found.values().reduce((sum, { tags }) => sum + tags, 0), kept: 0 };
   }

@@ -86,6 +86,7 @@ const READS = calls(
   linear("GET repositories/{name}/untagged"),
   linear("GET repositories/{name}/digests"),
   "GET repositories/{name}/deleted",
+  "GET repositories/{name}/delete-plan?reference={tag}&force=true",
   "GET repositories/{name}/conflicts",
   "GET repositories/{name}/tombstone?reference=absent",
   "GET repositories/{name}/tags/{tag}/history",

@@ -63,7 +63,7 @@ const TABLE: readonly (readonly [RegExp, Allowed])[] = [
     () => [...ACCOUNTS, "anonymous"],
   ],
   [/\/blobs\/uploads\/|^PUT \/v2\/|<tag>\/rollback(-plan)?$|\/undelete$|\/scan\/again$/, inTeam("pusher")],
-  [/^DELETE (\/v2\/|.*<name>\/images$)|>\/deletes?$/, inTeam("deleter")],
+  [/^DELETE (\/v2\/|.*<name>\/images$)|>\/(deletes?|delete-plan)$/, inTeam("deleter")],
   [
     /^GET \/api.*<name>\/(images|untagged|deleted|conflicts|tags|.*>\/(history|state|names))$|\/v1\/replication$/,
     (repo) => [...readers(repo), ...viewers(repo)],

@@ -142,21 +142,48 @@ test("an account reports with its OIDC token once it is allowed to", async () =>
   });
 });
 
-test("rm says where an image runs, asks on a terminal, and deletes it for a script", async () => {
+test("rm refuses an image in use without --force, and --dry-run says the same and removes nothing", async () => {
   const digest = await runFirstOf("api");
 
-  expect((await meridian(`rm ${host}/api:v2`)).err).toBe("tag removed\n");
   for (const name of ["api:v1", `api@${digest}`, "api --all"]) {
-    const asked = await meridian(`rm ${host}/${name}`, { isTerminal: true, input: "n\n" });
-    expect(asked, name).toMatchObject({ exitCode: 1, err: expect.stringContaining("in use in api (eu)") });
+    for (const flag of ["--yes", "--dry-run"]) {
+      const refusal = { exitCode: 5, err: expect.stringMatching(/in use in api \(eu\)[^]*--force/) };
+      expect(await meridian(`rm ${host}/${name} ${flag}`), name).toMatchObject(refusal);
+    }
+    const planned = await meridian(`rm ${host}/${name} --dry-run --force --format json`);
+    expect(JSON.parse(planned.out), name).toMatchObject({ dryRun: true, inUse: ["api"] });
   }
-  const { out, err } = await meridian(`rm ${host}/api:v1 --format json`);
+  expect(await meridian(`rm ${host}/api:absent --dry-run`)).toMatchObject({ exitCode: 3 });
+  const bulk = await fetch(`http://${host}/api/v1/repositories/api/deletes`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ images: [{ tag: "v1", digest }] }),
+  });
+  expect(await bulk.json()).toMatchObject({ deleted: [], refused: [{ reason: expect.stringContaining("in use") }] });
+  expect((await meridian(`rm ${host}/api:v2`)).err).toBe("tag removed\n");
+  const { out, err } = await meridian(`rm ${host}/api:v1 --force --format json`);
 
   expect(JSON.parse(out)).toEqual({ removed: `${host}/api:v1`, inUse: ["api"] });
   expect(err).toContain(`it is in use in api (eu); to undo it: meridian undelete ${host}/api:v1`);
+  expect(await meridian(`rm ${host}/api --all --yes`)).toMatchObject({ exitCode: 0 });
 });
 
-test("the console says where an image runs, and deletes even if it cannot tell", needs("chromium"), async () => {
+test("a report lists our images in containers' variables and arguments, and ignores the other names there", async () => {
+  await runFirstOf("operator");
+  for (const name of ["solver", "exporter"]) await meridian(`push sample:${name} ${host}/${name}:v1`);
+  const container = {
+    image: `${host}/operator:v1`,
+    args: [`--solver-image=${host}/solver:v1`, `--optional=${host}/absent:v1`],
+    env: [{ name: "IMAGES", value: `1.0=${host}/exporter:v1,2.0=other.test/foreign:v1` }],
+  };
+  const input = JSON.stringify({ kind: "Pod", spec: { containers: [container] } });
+
+  const { out } = await meridian("in-use report operator --region eu", { input });
+
+  expect(out).toContain("3 ours, 0 missing, 0 foreign");
+});
+
+test("the console says where an image runs, and deletes it only after saying so", needs("chromium"), async () => {
   await runFirstOf("shop");
   await using browser = await launchBrowser();
   const page = await browser.newPage({ baseURL: `http://${host}/`, reducedMotion: "reduce" });
@@ -177,6 +204,10 @@ test("the console says where an image runs, and deletes even if it cannot tell",
   await page.route("**/api/v1/in-use*", async (route) => await route.fulfill({ status: 404 }));
   await press("Delete");
   await press("Delete tag");
+  await page.getByText("the image is in use in shop (eu)").waitFor();
+  await page.unrouteAll();
+  await press("Delete");
+  await press("Delete tag anyway");
   await page.getByText("The tag v1 was deleted").waitFor();
 });
 

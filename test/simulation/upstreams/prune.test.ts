@@ -65,12 +65,35 @@ test.for([false, true])("prune spares an image in use until it is released (Meri
   await it.pass(2 * ROUND_MS);
   expect([await held(), Object.keys(await it.tags())]).toEqual([
     [true, true, false],
-    ["v1", "v4"],
+    ["v1", "v2", "v4"],
   ]);
 
   await report(":v4");
   await it.pass(2 * ROUND_MS);
   expect([await held(), Object.keys(await it.tags())]).toEqual([[false, false, false], ["v4"]]);
+});
+
+test("prune spares what was pulled since a list's last report, until the next report", async () => {
+  const { it, images } = await pruning();
+  const caller = { name: "ada", may: () => true, isClusterAdmin: () => true };
+  const references = [{ reference: "registry.test/hub/app:v3" }];
+  const request = { list: "prod", region: "eu", images: references, caller, hosts: ["registry.test"] } as const;
+  const report = async () => await it.first.run(async ({ reportInUse }) => await reportInUse(request, SIGNAL));
+  const held = async () => await Array.fromAsync(images, async (image) => await it.holds(image));
+  await report();
+  await it.first.run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference("v1")));
+
+  for (const tag of ["v1", "v2"]) it.source.withdraw(`app:${tag}`);
+  for (const { bytes } of images.slice(0, 2)) it.source.withdraw("app", bytes);
+  await it.pass(2 * ROUND_MS);
+  expect([await held(), Object.keys(await it.tags())]).toEqual([
+    [true, false, true],
+    ["v1", "v3"],
+  ]);
+
+  await report();
+  await it.pass(2_000);
+  expect([await held(), Object.keys(await it.tags())]).toEqual([[false, false, true], ["v3"]]);
 });
 
 const DOUBTS: Readonly<Record<string, readonly [kind: string, (source: SimUpstream) => void]>> = {

@@ -1,6 +1,6 @@
 import { DELETED_API } from "../../../../shared/api/deleted.ts";
 import { IN_USE_API, type InUseListJson } from "../../../../shared/api/in-use.ts";
-import { TAGS_API } from "../../../../shared/api/tags.ts";
+import { type DeletePlanJson, TAGS_API } from "../../../../shared/api/tags.ts";
 import { describeIndexes, describeUnsigned, pluralize } from "../../../../shared/format.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { formatForApi } from "../../../../shared/oci/image-name.ts";
@@ -17,7 +17,8 @@ import { confirm, willAsk } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 
-type RmOptions = OutputOptions & HttpOptions & { readonly yes?: true; readonly all?: true };
+type RmOptions = OutputOptions &
+  HttpOptions & { readonly yes?: true; readonly all?: true; readonly dryRun?: true; readonly force?: true };
 /** A manifest's tags, parent indexes, and the images that it signs. Fields are absent if the registry cannot tell. */
 type ManifestUses = {
   readonly tags?: readonly string[] | undefined;
@@ -25,6 +26,8 @@ type ManifestUses = {
   readonly signs?: readonly string[] | undefined;
 };
 
+const CACHE_WARNING =
+  "this is a cache, so the next pull fetches from the upstream again; to refuse an image, add its digest to `bans` in the policy";
 const NO_USES: ManifestUses = { tags: [], indexes: [] };
 /** Timeout for `--all`: the node responds only after it has deleted the entire repository. */
 const ALL_TIMEOUT_MS = 60 * 60_000;
@@ -33,14 +36,14 @@ export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "rm <image>")
     .description("Remove a tag, or a manifest (by its digest) with every tag that points to it, in all regions.")
     .option("--all", "remove the whole repository; asks first, and a script needs --yes")
-    .option(
-      "-y, --yes",
-      "do not ask before removing other tags or an image in use, breaking an index, at another registry, or --all",
-    )
+    .option("--dry-run", "only check, and say what would be removed")
+    .option("--force", "remove it even if a list of images in use names it")
+    .option("-y, --yes", "do not ask before removing other tags, breaking an index, at another registry, or --all")
     .examples([
       ["meridian rm 127.0.0.1:5001/hello:v1", "the tag; the manifest stays, and its other tags"],
       ["meridian rm 127.0.0.1:5001/hello@sha256:…", "the manifest and all its tags"],
       ["meridian rm 127.0.0.1:5001/hello --all", "the repository; meridian undelete restores it"],
+      ["meridian rm 127.0.0.1:5001/hello --all --dry-run", "what that would remove, or why it would be refused"],
     ])
     .action(async (text: string, options: RmOptions, command: CliCommand) => {
       const needsLongTimeout = options.all === true && command.getOptionValueSource("timeout") === "default";
@@ -52,50 +55,86 @@ export function define(program: CliCommand, session: Session): void {
       const { image } = managed;
       if (options.all === true) return await removeRepository(managed, options, session);
       if (!image.hasReference) throw noReferenceError(`${text}:latest`);
-      const { reference } = image;
-      const uses = await (reference.kind === "tag"
-        ? usesOfTag(managed, reference.tag, session.signal)
-        : knownUses(managed, reference.digest, session.signal));
-      const { tags, indexes = [], signs } = uses;
-      const effects = effectsOf(image, uses);
-      const isMeridian = await ignoreErrors([EXIT.denied], image.client.checkIsMeridian(image.repo, session.signal));
-      const lists = isMeridian === true ? await listsOfImage(managed, session.signal) : [];
-      const concerns = [
-        ...(lists.length === 0 ? [] : [`It is in use in ${describeLists(lists)}.`]),
-        ...(effects.length === 0 ? [] : [`Removing the manifest ${effects.join(", and ")}.`]),
-        ...(isMeridian === false ? [`${image.host} is no Meridian, so meridian undelete cannot undo this.`] : []),
-      ];
-      if (concerns.length > 0) await confirm(session, `${concerns.join(" ")} Go on?`, options.yes);
-      const removal = await removeManifest(image, reference, session.signal);
-      const named = tags === undefined || tags.length === 0 ? "" : `: ${safeText(tags.join(", "))}`;
-      if (removal === "absent") {
-        warn(
-          session,
-          `${image.fullName} is not there now. An answer was lost, so it is not known whether this command removed it`,
-        );
-      } else {
-        note(
-          session,
-          options.quiet,
-          reference.kind === "tag" ? "tag removed" : `manifest and its tags removed${named}`,
-        );
-      }
-      const undo = `to undo it: meridian undelete ${image.fullName}`;
-      if (indexes.length > 0) {
-        warn(session, safeText(`${describeIndexes(image.repo, indexes)} can no longer be pulled whole; ${undo}`));
-      }
-      if (signs !== undefined) warn(session, safeText(`${describeUnsigned(image.repo, signs)}; ${undo}`));
-      if (lists.length > 0) warn(session, `it is in use in ${describeLists(lists)}; ${undo}`);
-      await printResult(session, options.format, {
-        value: {
-          removed: image.fullName,
-          ...(named === "" ? {} : { tags }),
-          ...(indexes.length === 0 ? {} : { brokenIndexes: indexes }),
-          ...inUseField(lists),
-        },
-        text: `${image.fullName}\n`,
-      });
+      await removeImage(managed, options, session);
     });
+}
+
+async function removeImage(managed: ImageWithApi, options: RmOptions, session: Session): Promise<void> {
+  const { image } = managed;
+  const { reference } = image;
+  const uses = await (reference.kind === "tag"
+    ? usesOfTag(managed, reference.tag, session.signal)
+    : knownUses(managed, reference.digest, session.signal));
+  const { tags, indexes = [], signs } = uses;
+  const effects = effectsOf(image, uses);
+  const isMeridian = await ignoreErrors([EXIT.denied], image.client.checkIsMeridian(image.repo, session.signal));
+  const plan = await planOf(managed, isMeridian !== false, options, session.signal);
+  const lists = isMeridian === true ? await listsOfImage(managed, session.signal) : [];
+  const concerns = [
+    ...(effects.length === 0 ? [] : [`Removing the manifest ${effects.join(", and ")}.`]),
+    ...(isMeridian === false ? [`${image.host} is no Meridian, so meridian undelete cannot undo this.`] : []),
+  ];
+  const value = {
+    removed: image.fullName,
+    ...(tags !== undefined && tags.length > 0 && { tags }),
+    ...(indexes.length === 0 ? {} : { brokenIndexes: indexes }),
+    ...inUseField(lists),
+  };
+  if (options.dryRun === true) {
+    for (const concern of concerns) warn(session, safeText(concern));
+    if (lists.length > 0) warn(session, `it is in use in ${describeLists(lists)}`);
+    if (plan?.isCache === true) warn(session, CACHE_WARNING);
+    note(
+      session,
+      options.quiet,
+      `the ${reference.kind === "tag" ? "tag" : "manifest"} would be removed; nothing was changed`,
+    );
+    return await printResult(session, options.format, {
+      value: { ...value, dryRun: true },
+      text: `${image.fullName}\n`,
+    });
+  }
+
+  if (concerns.length > 0) await confirm(session, `${concerns.join(" ")} Go on?`, options.yes);
+  if ((await removeManifest(image, reference, session.signal, options.force !== true)) === "absent") {
+    warn(
+      session,
+      `${image.fullName} is not there now. An answer was lost, so it is not known whether this command removed it`,
+    );
+  } else {
+    const named = tags === undefined || tags.length === 0 ? "" : `: ${safeText(tags.join(", "))}`;
+    note(session, options.quiet, reference.kind === "tag" ? "tag removed" : `manifest and its tags removed${named}`);
+  }
+  const undo = `to undo it: meridian undelete ${image.fullName}`;
+  if (indexes.length > 0) {
+    warn(session, safeText(`${describeIndexes(image.repo, indexes)} can no longer be pulled whole; ${undo}`));
+  }
+  if (signs !== undefined) warn(session, safeText(`${describeUnsigned(image.repo, signs)}; ${undo}`));
+  if (lists.length > 0) warn(session, `it is in use in ${describeLists(lists)}; ${undo}`);
+  if (plan?.isCache === true) warn(session, CACHE_WARNING);
+  await printResult(session, options.format, { value, text: `${image.fullName}\n` });
+}
+
+/**
+ * Fails before any question is asked if the image is in use. Other failures are left to the delete itself, which needs no
+ * management API. A dry run has only this check, so it fails for all of them.
+ */
+async function planOf(
+  { client, image }: ImageWithApi,
+  isMeridian: boolean,
+  { dryRun, force }: RmOptions,
+  signal: AbortSignal,
+): Promise<DeletePlanJson | undefined> {
+  const { repo, reference } = image;
+  if (!isMeridian) {
+    if (dryRun === true) await image.client.resolve(repo, reference, signal);
+    return undefined;
+  }
+  const name = reference.kind === "tag" ? reference.tag : reference.digest;
+  const call = { params: { name: repo }, query: { reference: name, force: force && ("true" as const) } };
+  if (dryRun === true) return await client.request(TAGS_API.planDelete, call, signal);
+  const others = Object.values(EXIT).filter((code) => code !== EXIT.conflict);
+  return await ignoreErrors(others, client.request(TAGS_API.planDelete, { ...call, attemptsMax: 1 }, signal));
 }
 
 /** Returns no list if the registry cannot tell, which must not prevent a delete. */
@@ -157,11 +196,25 @@ async function removeRepository({ client, image }: ImageWithApi, options: RmOpti
       "use that registry's own interface, or remove the images one by one; a proxy in front of a node must pass on the header Meridian-Node";
     throw new CliError({ exitCode: EXIT.failed, what, where, hint });
   }
-  const remove = async (query: { dryRun?: "true" }) =>
-    await client.request(DELETED_API.deleteRepository, { params: { name: image.repo }, query }, session.signal);
+  const remove = async (query: { dryRun?: "true" }) => {
+    const call = {
+      params: { name: image.repo },
+      query: { ...query, ...(options.force && { force: "true" as const }) },
+    };
+    return await client.request(DELETED_API.deleteRepository, call, session.signal);
+  };
   const allLists = (await ignoreErrors(Object.values(EXIT), readLists(client, session.signal))) ?? [];
-  const lists = allLists.filter(({ images }) => images.some(({ name }) => name === image.repo));
+  const lists = allLists.filter(({ images }) =>
+    images.some(({ name, state }) => name === image.repo && state !== "missing"),
+  );
   const inUse = lists.length === 0 ? "" : `, some in use in ${safeText(describeLists(lists))}`;
+  if (options.dryRun === true) {
+    const found = await remove({ dryRun: "true" });
+    if (found.isCache === true) warn(session, CACHE_WARNING);
+    note(session, options.quiet, `${countsOf(found)} would be removed${inUse}; nothing was changed`);
+    const value = { removed: where, ...found, ...inUseField(lists), dryRun: true };
+    return await printResult(session, options.format, { value, text: `${where}\n` });
+  }
   if (options.yes !== true) {
     const found = await remove({ dryRun: "true" });
     if (!willAsk(session, options.yes)) {
@@ -173,6 +226,7 @@ async function removeRepository({ client, image }: ImageWithApi, options: RmOpti
 
   const removed = await remove({});
   note(session, options.quiet, `${countsOf(removed)} removed${inUse}; to undo it: meridian undelete ${where}`);
+  if (removed.isCache === true) warn(session, CACHE_WARNING);
   for (const warning of unconfirmedWarnings(removed.unconfirmed)) warn(session, safeText(warning));
   await printResult(session, options.format, {
     value: { removed: where, ...removed, ...inUseField(lists) },

@@ -2,7 +2,7 @@
 import { type InUseReportJson, REPORT_REFERENCES_MAX } from "../../../../shared/api/in-use.ts";
 import { isDigest } from "../../../../shared/oci/digest.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
-import { hasVersion, isImageId, readImageName } from "../../../../shared/oci/image-spelling.ts";
+import { hasVersion, isFullImageName, isImageId, readImageName } from "../../../../shared/oci/image-spelling.ts";
 import { isTag } from "../../../../shared/oci/reference.ts";
 import { inputError } from "./report-error.ts";
 
@@ -16,6 +16,12 @@ const EXAMPLE_LENGTH_MAX = 200;
 /** `${TAG:-v1}` in a Compose file. */
 const VARIABLE_WITH_DEFAULT = /\$\{\w+:?-([^}]{0,255})\}/g;
 
+/** What separates a name from a flag, and from other names in a list or in JSON. */
+const MENTION_SEPARATOR = /[\s,;="'{}[\]]+/;
+/** A URL may have a password, and names no image. */
+const OTHER_SCHEME = /^(?!(?:docker|oci):)[^/]*:\/\//;
+const REFERENCE_LENGTH_MAX = 1024;
+
 export class Findings {
   /** Each `OS/ARCH`. */
   readonly platforms = new Set<string>();
@@ -25,6 +31,7 @@ export class Findings {
   readonly skipped = new Set<string>();
   /** The running digests, by reference. */
   readonly #images = new Map<string, Set<string>>();
+  readonly #mentions = new Set<string>();
   readonly #imageIds = new Set<string>();
   readonly #unrecognized = new Set<string>();
 
@@ -38,7 +45,26 @@ export class Findings {
     const tagged = isBare && typeof tag === "string" && isTag(tag) ? { ...name, tag } : name;
     const digests = this.#images.getOrInsert(formatImageName(tagged), new Set());
     if (running !== undefined) digests.add(running);
-    if (this.#images.size <= REPORT_REFERENCES_MAX) return;
+    this.#expectBelowLimit();
+  }
+
+  /** Adds the full names in a variable or an argument, as an operator has them for the pods that it starts. */
+  mention(text: string): void {
+    for (const word of text.includes("/") ? text.split(MENTION_SEPARATOR) : []) {
+      const isName = word.length <= REFERENCE_LENGTH_MAX && !OTHER_SCHEME.test(word) && isFullImageName(word);
+      const name = isName ? readImageName(word) : undefined;
+      if (name !== undefined) this.#mentions.add(formatImageName(name));
+    }
+    this.#expectBelowLimit();
+  }
+
+  /** The names that only variables and arguments have. */
+  mentions(): ReportedImage[] {
+    return Array.from(this.#mentions.difference(this.#images), (reference) => ({ reference, isMention: true }));
+  }
+
+  #expectBelowLimit(): void {
+    if (Math.max(this.#images.size, this.#mentions.size) <= REPORT_REFERENCES_MAX) return;
     const what = `a report holds at most ${REPORT_REFERENCES_MAX} references, and the input has more`;
     throw inputError(what, "split it into several lists");
   }

@@ -136,7 +136,7 @@ async function report(list: string, file: string | undefined, options: ReportOpt
   const images = findings.images();
   if (images.length === 0) throw noImageError();
   const platforms = [...findings.platforms.union(new Set(given))];
-  const json = { region, images, ...(platforms.length > 0 && { platforms }) };
+  const json = { region, images: [...images, ...findings.mentions()], ...(platforms.length > 0 && { platforms }) };
   const client = await findServer(options, session);
   const value = await client.request(IN_USE_API.report, { params: { list }, json }, session.signal);
 

@@ -21,6 +21,9 @@ const RESOURCE_KEYS: ReadonlySet<string> = new Set(["metadata", "status"]);
 /** `Repository` is of `docker images`, and the others beside `image` are of `inspect` and of operators. */
 const IMAGE_KEY = /^(?:[iI]mage(?:s|Name)?|[rR]epo(?:Tags|Digests)|Repository)$/;
 
+/** Variables and arguments, in Kubernetes, Compose and `inspect`. */
+const MENTION_KEY = /^(?:env|environment|value|args|command|cmd|entrypoint)$/i;
+
 export function findInJson(json: unknown, findings: Findings): void {
   const items = isJsonObject(json) && isJsonArray(json["items"]) ? json["items"] : json;
   for (const item of isJsonArray(items) ? items : [items]) {
@@ -34,7 +37,7 @@ export function findInJson(json: unknown, findings: Findings): void {
     const isPod = (kind ?? "Pod") === "Pod" && "containers" in objectOf(spec);
     let hasImage = false;
     for (const root of isPod ? [item] : [item, objectOf(status)]) {
-      for (const [text, parts] of imagesIn(root)) {
+      for (const [text, parts] of imagesIn(root, findings)) {
         findings.add(text, parts);
         hasImage = true;
       }
@@ -43,7 +46,7 @@ export function findInJson(json: unknown, findings: Findings): void {
   }
 }
 
-function* imagesIn(root: unknown): Generator<Found> {
+function* imagesIn(root: unknown, findings: Pick<Findings, "mention">): Generator<Found> {
   // Iterators, because an entry for each item of a long array would take more memory than the array.
   const pending: Iterator<Entry, void>[] = [itemsOf(typeof root === "string" ? "image" : "", [root])];
   for (let entries = pending.at(-1); entries !== undefined; entries = pending.at(-1)) {
@@ -56,10 +59,13 @@ function* imagesIn(root: unknown): Generator<Found> {
     if (isText(value)) {
       if (IMAGE_KEY.test(key)) yield [value, versionIn(parent)];
       else if (isFullImageName(value) && !value.includes("://")) yield [value];
+      else if (MENTION_KEY.test(key)) findings.mention(value);
     } else if (isJsonArray(value)) {
       for (const item of CONTAINER_LISTS.has(key) ? value : []) {
         const { name, image, imageDigest } = objectOf(item);
-        if (isText(image)) yield [image, { digest: runningDigest(status, key, name) ?? imageDigest }];
+        if (!isText(image)) continue;
+        yield [image, { digest: runningDigest(status, key, name) ?? imageDigest }];
+        for (const text of settingsOf(objectOf(item))) findings.mention(text);
       }
       pending.push(itemsOf(key, value));
     } else if (isJsonObject(value)) {
@@ -71,9 +77,15 @@ function* imagesIn(root: unknown): Generator<Found> {
   }
 }
 
+/** Returns the values of a container's variables, and its arguments. */
+function settingsOf({ env, args, command }: JsonObject): readonly string[] {
+  const items = [env, args, command].flatMap((list) => (isJsonArray(list) ? list : []));
+  return items.map((item) => objectOf(item)["value"] ?? item).filter(isText);
+}
+
 function* itemsOf(key: string, items: readonly unknown[]): Generator<Entry, void> {
   for (let at = items.length - 1; at >= 0; at -= 1) {
-    // The variables and arguments of a pod's container may name images that it does not run.
+    // The variables and arguments of a pod's container may name images that it does not run, so they are only mentions.
     const {
       name: _name,
       image,
