@@ -2,7 +2,6 @@
 
 import type { ExpiringRobotJson } from "../../shared/api/cluster.ts";
 import { ACCOUNTS, ADMIN, PROVIDERS, SIGNING_KEY_NAME, SIGNING_KEYS } from "../../shared/auth/account.ts";
-import type { KeyExclusions } from "../../shared/auth/key-exclusions.ts";
 import { DROPPED_NAMES, RETIRED_CREDENTIALS } from "../../shared/auth/removal.ts";
 import { hashSecret } from "../../shared/auth/secret-hash.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN } from "../../shared/auth/trust-domain.ts";
@@ -186,12 +185,12 @@ export class Accounts {
   }
 
   /** Invalidates every issued token. Returns the ID of the new key. */
-  async rotateKey(actor: string, memberKeys?: KeyExclusions["memberKeys"]): Promise<string> {
+  async rotateKey(actor: string): Promise<string> {
     this.expectReady();
     const { metadata } = this.#deps;
     const { result: keyId } = await metadata.transact(
       actor,
-      async (transaction) => await this.signingKeys.rotate(transaction, memberKeys),
+      async (transaction) => await this.signingKeys.rotate(transaction),
     );
     return keyId;
   }

@@ -342,7 +342,7 @@ async function openSecrets(
   members: Awaited<ReturnType<typeof openMembers>>,
   enforcement: Enforcement,
 ) {
-  const ringDeps = { ...runtime, ...members, keyFiles: ports.keyFiles, isRescue };
+  const ringDeps = { ...runtime, ...members, metadata: storage.metadata, keyFiles: ports.keyFiles, isRescue };
   const keyRing = await KeyRing.open(ringDeps, [enforcement.keys, secretViews.values]);
   const uses = () => secretUsesOf(policy.current());
   return { keyRing, secrets: new Secrets({ ...runtime, ...storage, keyRing, uses }, secretViews) };
@@ -438,8 +438,8 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
 function createDepartures(lower: Awaited<ReturnType<typeof openReplication>>, accounts: Accounts, events: Events) {
   const { core, config, drain, ports, ownInfo, pushes, region } = lower;
   const losses = { events, findLosses: bind(findLosses, { ...core, events, accountDirectory: accounts.directory }) };
-  const { regionChecks } = region;
-  return new Departures({ ...core, ...losses, config, drain, peers: ports.peers, ownInfo, pushes, regionChecks });
+  const others = { regionChecks: region.regionChecks, knownTokens: accounts.knownTokens, peers: ports.peers };
+  return new Departures({ ...core, ...losses, ...others, config, drain, ownInfo, pushes });
 }
 
 /** Builds the parts that issue, renew and revoke the members' certificates. */

@@ -6,12 +6,14 @@
  * the hashes of those, and publishes them when the key is replaced. Sessions outlast restarts, so their hashes are
  * published soon after the login. A token that nobody remembers ends, as all do after `rotate-key` or an eviction.
  */
+
 import { LRUCache } from "lru-cache";
 import { isProtected } from "../../../shared/auth/account.ts";
 import { KNOWN_TOKENS, keptKeyIds, type TokenHashes } from "../../../shared/auth/known-tokens.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { DOCUMENT_BYTES_MAX } from "../../../shared/crdt/document.ts";
 import { invariant } from "../../../shared/invariant.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -116,6 +118,14 @@ export class KnownTokens {
     return false;
   }
 
+  /** Publishes all that this node knows, before it leaves. A node that cannot write must still leave. */
+  async handOver(): Promise<void> {
+    if (!this.#deps.enforcement.canWrite) return;
+    await this.#publish(() => true).catch((cause: unknown) => {
+      if (!(cause instanceof RegistryError)) throw cause;
+    });
+  }
+
   #isLong({ expiresMs }: Token): boolean {
     return expiresMs > this.#deps.clock.wallMs() + SHORT_MS_MAX;
   }
@@ -135,12 +145,20 @@ export class KnownTokens {
   }
 
   async #publishIfDue(): Promise<void> {
-    const { clock, metadata, enforcement } = this.#deps;
-    const { short, long } = this.#unpublished;
-    const areSessionsDue = long.size > 0 && clock.monotonicMs() >= this.#publishedMs + SESSION_PERIOD_MS;
-    if (!enforcement.canWrite || !(areSessionsDue || this.#hasKept())) return;
+    const { clock, enforcement } = this.#deps;
+    const areSessionsDue =
+      this.#unpublished.long.size > 0 && clock.monotonicMs() >= this.#publishedMs + SESSION_PERIOD_MS;
+    if (enforcement.canWrite && (areSessionsDue || this.#hasKept())) {
+      await this.#publish(({ keyId }) => this.isKept(keyId));
+    }
+  }
 
-    const added = { short: [...short].filter(([, { keyId }]) => this.isKept(keyId)), long: [...long] };
+  /** Publishes the sessions, and the short-lived tokens for which `isDue` holds. */
+  async #publish(isDue: (token: Token) => boolean): Promise<void> {
+    const { clock, metadata } = this.#deps;
+    const { short, long } = this.#unpublished;
+    const added = { short: [...short].filter(([, token]) => isDue(token)), long: [...long] };
+    if (added.short.length + added.long.length === 0) return;
     const { node } = metadata.self;
     await metadata.transact(node, async (transaction) => {
       const { versions } = await transaction.document(KNOWN_TOKENS, node);

@@ -4,6 +4,7 @@
  * A key is *protected* if its record names a cluster key, which no backup has. While a member runs a release that
  * cannot fetch those, keys are *plain*: the record has the secret itself.
  */
+
 import { isProtected, SIGNING_KEY_NAME, SIGNING_KEYS, type StoredSigningKey } from "../../../shared/auth/account.ts";
 import {
   exclusionsOf,
@@ -21,6 +22,7 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { Membership } from "../membership/membership.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { detach } from "../runtime/deadline.ts";
 import type { KeyRing } from "../secrets/key-ring.ts";
 import type { Secrets } from "../secrets/secrets.ts";
 import type { AccountDirectory } from "./account-directory.ts";
@@ -38,7 +40,7 @@ type Deps = {
   readonly directory: Pick<PeerDirectory, "peers">;
   readonly enforcement: Pick<Enforcement, "keys">;
   readonly restored: Pick<RestoredNode, "excludes">;
-  readonly keyRing: Pick<KeyRing, "create" | "flush">;
+  readonly keyRing: Pick<KeyRing, "create" | "discard" | "flush">;
   readonly secrets: Pick<Secrets, "stolenMachines" | "onStolenChanged">;
   readonly accounts: Pick<AccountDirectory, "current">;
   readonly auditLog: Pick<AuditLog, "append" | "isWritable">;
@@ -123,12 +125,14 @@ export class SigningKeys {
 
   /** Keys never become plain again, also if a node of an earlier release is admitted. It has to be upgraded first. */
   async #newKey(replaced: readonly StoredSigningKey[]): Promise<StoredSigningKey> {
-    const { random, keyRing } = this.#deps;
+    const { random, keyRing, metadata } = this.#deps;
     const recorded = replaced.map((key) => key.departed ?? {});
     const departed = highestByName([...recorded, this.departed()]);
     if (!this.canProtect && !replaced.some(isProtected)) return { ...newPlainKey(random), departed };
 
     const { id: clusterKey } = keyRing.create();
+    // The transaction is the caller's, and may yet fail.
+    detach(metadata.settled().finally(() => keyRing.discard(clusterKey)));
     // An eviction must work on a full disk. The key is then in memory, and the ring goes on trying to store it.
     await keyRing.flush().catch((cause: unknown) => {
       if (!(cause instanceof RegistryError)) throw cause;

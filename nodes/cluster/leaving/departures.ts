@@ -3,12 +3,14 @@
  * the request over the peer link. Members trust each other: the node that receives the operator's request checks
  * permissions.
  */
+
 import { type ClusterMember, INVITED_FEATURE, isEvicted, isInCluster } from "../../../shared/cluster/member.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { DepartureRefusal, DepartureRequest, NodeInfo } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { KnownTokens } from "../accounts/known-tokens.ts";
 import { askPeer, type CallFailure, type PeerCall } from "../membership/ask-members.ts";
 import type { Drain } from "../membership/drain.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -37,6 +39,7 @@ type DeparturesDeps = LeaveClusterDeps &
     >;
     readonly directory: Pick<PeerDirectory, "peer">;
     readonly drain: Pick<Drain, "endForRemoval" | "restore">;
+    readonly knownTokens: Pick<KnownTokens, "handOver">;
     readonly pushes: Pick<ActivePushes, "waitUntilFinished">;
   };
 
@@ -120,6 +123,7 @@ export class Departures {
       signal.throwIfAborted();
       // A node that has left writes nothing, so its drain ends beforehand.
       if (await drain.endForRemoval(metadata.self.node, metadata.self.node)) this.#hasEndedDrain = true;
+      await this.#deps.knownTokens.handOver();
       await this.#leaveCluster.run(options, signal);
     } finally {
       this.#activeLeaves -= 1;

@@ -20,6 +20,7 @@ import { messageOf, RegistryError, retryableError } from "../../../shared/oci/er
 import type { ClusterKeysAnswer, PeerLink } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { DocumentView } from "../../storage/documents/document-view.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type AskMembersDeps, askMembers, askPeer } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import { formerMembers } from "../membership/other-members.ts";
@@ -39,6 +40,7 @@ type Deps = AskMembersDeps &
   Pick<Ports, "random" | "keyFiles"> & {
     readonly directory: Pick<PeerDirectory, "onChanged">;
     readonly membership: Pick<Membership, "hasLeft" | "isEvicted" | "onChanged">;
+    readonly metadata: Pick<Metadata, "fenceReason">;
     readonly workers: Workers;
     /** A rescue node reads no key, so that nothing that it signs is valid in the cluster. */
     readonly isRescue: boolean;
@@ -90,7 +92,7 @@ export class KeyRing {
   /** Calls `listener` when this node has got or dropped a key. */
   readonly onChange = this.#listeners.add;
 
-  /** Makes a key in memory. The caller commits a document that names it, or else calls `discard`. */
+  /** Makes a key in memory. The caller writes a document that names it, and calls `discard` when that has ended. */
   create(): { readonly id: string; readonly key: Uint8Array } {
     const key = this.#deps.random.bytes(CLUSTER_KEY_BYTES);
     const id = clusterKeyIdOf(key);
@@ -99,9 +101,9 @@ export class KeyRing {
     return { id, key };
   }
 
-  /** Drops a key of `create`, unless a document names it. */
+  /** Drops a key of `create`, unless a document names it. After a failed sync, only the next start can tell that. */
   discard(id: string): void {
-    if (this.#drafts.delete(id)) this.#update();
+    if (this.#deps.metadata.fenceReason() === undefined && this.#drafts.delete(id)) this.#update();
   }
 
   /** Makes the files hold the keys in memory, and no others. @throws {RegistryError} `UNAVAILABLE` if the disk fails. */

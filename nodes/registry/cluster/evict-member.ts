@@ -20,7 +20,7 @@ type Deps = SyncBarrierDeps & {
   readonly membership: Pick<Membership, "gossipAbout" | "evictions">;
   readonly metadata: Pick<Metadata, "transact">;
   readonly secrets: Pick<Secrets, "recordStolen" | "list">;
-  readonly accounts: Pick<Accounts, "phase" | "rotateKey">;
+  readonly accounts: Pick<Accounts, "phase" | "expectReady" | "signingKeys">;
   readonly changeMember: Pick<ChangeMember, "run">;
   readonly enrollment: { readonly invitations: Invitations; readonly memberKeys: MemberKeys } | undefined;
 };
@@ -67,8 +67,9 @@ export class EvictMember {
     const memberKeys = (isUnconnected ? enrollment?.memberKeys.recordsOf(node) : undefined) ?? {};
     const evictions = Object.fromEntries(Object.entries(membership.evictions()).filter(([name]) => name === node));
     try {
-      if (accounts.phase !== "off") await accounts.rotateKey(actor, memberKeys);
+      if (accounts.phase !== "off") accounts.expectReady();
       await metadata.transact(actor, async (transaction) => {
+        if (accounts.phase !== "off") await accounts.signingKeys.rotate(transaction, memberKeys);
         await secrets.recordStolen(transaction, { evictions, memberKeys });
       });
     } catch (cause) {

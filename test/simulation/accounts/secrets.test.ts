@@ -171,8 +171,13 @@ test.each(["eu-1", "ap-1"])("after a leave that %s took, the old key signs nothi
   await addAlice(eu, "hash");
   await set(ap, "value");
   const old = keysOf(ap);
-  const issued = [await sessionFrom(ap, DAY_MS), await sessionFrom(us, DAY_MS), await sessionFrom(us, 600_000)];
-  await cluster.world.runFor(1_000);
+  const issued = await Array.fromAsync(
+    [ap, us].flatMap((member) => [DAY_MS, DAY_MS, 600_000].map((lastsMs) => ({ member, lastsMs }))),
+    async ({ member, lastsMs }) => {
+      await cluster.world.runFor(100);
+      return await sessionFrom(member, lastsMs);
+    },
+  );
 
   await leave(cluster.at(at), ap);
 
@@ -180,9 +185,9 @@ test.each(["eu-1", "ap-1"])("after a leave that %s took, the old key signs nothi
   expect(await accepts(eu, await sessionFrom(eu, DAY_MS, old))).toBe(false);
   await cluster.stopAll();
   await eu.start();
-  expect(await Array.fromAsync(issued, async (session) => await accepts(eu, session))).toEqual([true, true, true]);
+  expect(await Array.fromAsync(issued, async (session) => await accepts(eu, session))).toEqual(issued.map(() => true));
   await eu.run(async ({ accounts }) => await accounts.rotateKey("admin"));
-  expect(await Array.fromAsync(issued, async (session) => await accepts(eu, session))).toEqual([false, false, false]);
+  expect(await Array.fromAsync(issued, async (session) => await accepts(eu, session))).toEqual(issued.map(() => false));
 });
 
 test("a node leaves only when another has stored its keys, and says if it cannot erase them", async () => {
@@ -204,6 +209,8 @@ test("a node leaves only when another has stored its keys, and says if it cannot
   await expect(leave(us, us)).rejects.toThrow("its disk still has the keys");
   failing.clear();
   await leave(us, us);
+  await expect(us.run(async ({ accounts }) => await accounts.rotateKey("admin"))).rejects.toThrow("has left");
+  await cluster.world.runFor(15_000);
 
   expect([filesOf(us), read(eu)]).toEqual([[], "value"]);
 });

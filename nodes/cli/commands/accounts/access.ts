@@ -71,7 +71,7 @@ export function define(program: CliCommand, session: Session): void {
     ["meridian access export > access.yaml", "has no secrets, so it can go into git"],
     ["meridian access plan access.yaml --prune", "all differences from the file"],
     ["meridian access apply access.yaml", "shows the plan, and asks first"],
-    ["meridian access rotate-key", "after losing a node or a backup"],
+    ["meridian access rotate-key", "if a copy of a node's disk has leaked"],
   ]);
 }
 

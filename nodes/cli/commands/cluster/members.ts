@@ -38,6 +38,7 @@ const DESCRIPTIONS: Record<MemberAction, string> = {
   admit: "Take back a node that has left or was evicted, or merge the writes that it accepted before joining.",
   leave:
     "Let a node hand over its unreplicated data, and then leave until it is admitted again. " +
+    "It erases its keys, and the members replace the signing key; sessions go on. " +
     "If you use nginx, remove the node from its file first.",
   drain: "Make a node's /healthz/region and /healthz/serving fail, while it keeps serving and replicating.",
   undrain: "End a drain, and a drill of the node's region, so that load balancers send the node traffic again.",
@@ -122,7 +123,7 @@ function expectKeepKeyApplies(action: string | undefined, { keepKey, replace }: 
     exitCode: EXIT.usage,
     what: "--keep-key works only with evict or invite --replace",
     where: "meridian members",
-    hint: "no other action rotates the signing key",
+    hint: "no other action ends the sessions",
   });
 }
 
