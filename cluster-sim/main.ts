@@ -15,6 +15,7 @@ import { EDGES_BEHIND, NAMES_REUSED, NODES_BEHIND, TOMBSTONES_FORGOTTEN } from "
 import { DRAINS_JUDGED, EXPIRIES_JUDGED } from "./drills/drills-run.ts";
 import { DELTA_COUNTS } from "./edges/delta-faults.ts";
 import { FAULT_SHAPES } from "./faults/faults.ts";
+import { GATE_COUNTS } from "./gates/gates-run.ts";
 import { EXPIRED_JUDGED, FORGOTTEN_JUDGED, LAST_STEP_FAILURES, RELEASES_JUDGED } from "./immutable/immutable-run.ts";
 import { DELETES_JUDGED, LISTED_JUDGED } from "./in-use/in-use-run.ts";
 import { PROBES, type Probe } from "./model/probes.ts";
@@ -131,6 +132,7 @@ function judgedIn({ settings }: Story): readonly string[] {
   if (settings.awayPlan !== undefined) return AWAY_COUNTS;
   if (settings.inUseSteps !== undefined) return [DELETES_JUDGED, LISTED_JUDGED];
   if (settings.secretSteps !== undefined) return [SECRETS_JUDGED, FORMER_MEMBERS_JUDGED];
+  if (settings.gateSteps !== undefined) return GATE_COUNTS;
   if (settings.drillSteps !== undefined) return [DRAINS_JUDGED, EXPIRIES_JUDGED];
   if (settings.expireAfter !== undefined) return [RELEASES_JUDGED, EXPIRED_JUDGED, FORGOTTEN_JUDGED];
   if (settings.immutableSteps !== undefined) return [RELEASES_JUDGED, LAST_STEP_FAILURES];

@@ -225,9 +225,16 @@ scanning:
   Each node enforces gates:
     - simulation/security/gate: a blocked image is replicated
     - simulation/security/gate: a signature that is out of reach
-  Edges and exports get no gated image:
+  Under `blockSeverity`, no client:
+    - simulation/security/gate: a stopped scanner opens no gate
     - simulation/security/first-scan: with blockSeverity %s, edges and an export wait
     - simulation/security/first-scan: a region that is cut off from the scanner
+  All nodes compute the same end:
+    - simulation/security/new-cve: serves an image that had passed until one deadline
+    - simulation/security/new-cve: counts from the first of two scanners
+  A banned digest:
+    - simulation/security/new-cve: of the digest of a %s refuses it
+    - simulation/security/new-cve: keeps a digest out of a cache
   A result belongs to the digest:
     - simulation/security/verdicts: a copy is blocked at once
   An image with an unsupported:

@@ -60,7 +60,7 @@ export type HostDeps = {
   readonly upstreams?: SimUpstreams;
   readonly target?: SimTarget;
   /** Makes the scanner of a process, which only a node that is configured to scan uses. */
-  readonly scannerOn?: (timers: SimTimers) => Scanner;
+  readonly scannerOn?: (timers: SimTimers, node: NodeId) => Scanner;
   /** Returns `undefined` for a node that keeps its blobs on disk. */
   readonly bucketOf?: (node: NodeId) => BucketAccess | undefined;
   readonly network: Pick<SimNetwork, "peers" | "registries" | "listen" | "kill" | "silence" | "openBy">;
@@ -228,6 +228,11 @@ export class NodeHost {
     return this.#life?.stopping === undefined ? this.#life?.node : undefined;
   }
 
+  /** Returns a row of the node's store, for a checker. */
+  peek(key: Uint8Array): Uint8Array | undefined {
+    return this.#store.peek(key);
+  }
+
   /** Whether the machine is lost for good, with its disk. */
   get isGone(): boolean {
     return this.#isGone;
@@ -346,7 +351,7 @@ export class NodeHost {
     return {
       upstreams: upstreams && Lazy.of(upstreams.portOf(this.name, isDead)),
       exportTargets: target && Lazy.of(target.portOf(this.name, isDead)),
-      scanner: this.#deps.scannerOn?.(life.timers),
+      scanner: this.#deps.scannerOn?.(life.timers, this.name),
       ...this.#bucketPorts(isDead),
     };
   }

@@ -5,7 +5,7 @@
  * has them. Of the production code it uses only the encoding. Ops below a floor may be left out: `forgotten-writes.ts`.
  */
 import { hash } from "node:crypto";
-import { type Change, decodeOp, dotOf, encodeKey, encodeRegister } from "../../shared/crdt/change.ts";
+import { type Change, decodeOp, decodeRegister, dotOf, encodeKey, encodeRegister } from "../../shared/crdt/change.ts";
 import {
   type Context,
   isRetentionDelete,
@@ -78,6 +78,14 @@ export function blobRowOf(digest: Digest): Uint8Array {
 /** Key of the row in which a node's store has the bytes of a small blob. */
 export function inlineRowOf(digest: Digest): Uint8Array {
   return Buffer.from(`B${digest}\0`, "latin1");
+}
+
+export function documentRowOf(collection: string, name: string): Uint8Array {
+  return Buffer.from(`e${collection}\0${name}\0`, "latin1");
+}
+
+export function registerInRow(value: Uint8Array): Register {
+  return decodeRegister(value.subarray(ENVELOPE_BYTES));
 }
 
 /** Digest of the bytes in an inline row, by the same algorithm as `digest`. */

@@ -14,6 +14,7 @@ import type { AwayPlan } from "./away-plan.ts";
 import { BUCKET_REGION, type BucketPlan } from "./bucket-plan.ts";
 import type { DrillStep } from "./drill-plan.ts";
 import type { EdgePlan } from "./edge-plan.ts";
+import type { GateStep } from "./gate-plan.ts";
 import type { ImmutableStep } from "./immutable-plan.ts";
 import type { InUseStep } from "./in-use-plan.ts";
 import type { PullPlan } from "./pull-plan.ts";
@@ -53,6 +54,7 @@ export const SCENARIOS = [
   "edges",
   "auto",
   "in-use",
+  "gates",
   "pulls",
   "region",
   "immutable",
@@ -145,6 +147,8 @@ export type Settings = {
   readonly autoSteps?: readonly AutoStep[];
   /** The same for a run of `in-use/`. */
   readonly inUseSteps?: readonly InUseStep[];
+  /** The same for a run of `gates/`. */
+  readonly gateSteps?: readonly GateStep[];
   /** The same for a run of `drills/`. */
   readonly drillSteps?: readonly DrillStep[];
   /** The same for a run of `edges/`, whose hub has the `places`. */
@@ -213,6 +217,7 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   edges: [],
   auto: [],
   "in-use": [],
+  gates: [],
   drills: [],
   pulls: [],
   region: [],
@@ -272,6 +277,12 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
   auto: { places: placesIn(["us-east", "eu-west", "eu-west", "ap-south"]) },
   "in-use": {
     places: placesIn(["us-east", "eu-west", "ap-south"]),
+    isJournaled: false,
+    isChopped: false,
+    auditPeriodMs: ANTI_ENTROPY_PERIOD_MS,
+  },
+  gates: {
+    places: placesIn(["us-east", "eu-west", "eu-west", "ap-south"]),
     isJournaled: false,
     isChopped: false,
     auditPeriodMs: ANTI_ENTROPY_PERIOD_MS,

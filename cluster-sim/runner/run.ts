@@ -43,6 +43,7 @@ import { EdgesRun } from "../edges/edges-run.ts";
 import { Faults } from "../faults/faults.ts";
 import type { Line } from "../faults/lines.ts";
 import { admitAgain, isBack, removeUnknownSeeds } from "../faults/member-faults.ts";
+import { GatesRun } from "../gates/gates-run.ts";
 import { Bounds } from "../host/bounds.ts";
 import { Footprints } from "../host/footprint.ts";
 import { type HostDeps, type HostImage, NodeHost, ProcessGoneError, type Started } from "../host/node-host.ts";
@@ -100,6 +101,7 @@ function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.secretSteps !== undefined) return new SecretsRun(story, telling);
   if (story.settings.autoSteps !== undefined) return new AutoRun(story, telling);
   if (story.settings.inUseSteps !== undefined) return new InUseRun(story, telling);
+  if (story.settings.gateSteps !== undefined) return new GatesRun(story, telling);
   if (story.settings.drillSteps !== undefined) return new DrillsRun(story, telling);
   if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
   if (story.settings.pullPlan !== undefined) return new PullsRun(story, story.settings.pullPlan, telling);

@@ -97,6 +97,10 @@ class Shrinking {
       ...this.story,
       settings: { ...settings, autoSteps },
     }));
+    await this.#dropItems(settings.gateSteps ?? [], (gateSteps) => ({
+      ...this.story,
+      settings: { ...settings, gateSteps },
+    }));
     await this.#dropItems(settings.regionSteps ?? [], (regionSteps) => ({
       ...this.story,
       settings: { ...settings, regionSteps },

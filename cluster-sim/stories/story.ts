@@ -14,6 +14,7 @@ import { planAuto } from "../model/auto-plan.ts";
 import { planBucket } from "../model/bucket-plan.ts";
 import { planDrills } from "../model/drill-plan.ts";
 import { planEdges } from "../model/edge-plan.ts";
+import { planGates } from "../model/gate-plan.ts";
 import { planImmutable } from "../model/immutable-plan.ts";
 import { planInUse } from "../model/in-use-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
@@ -63,6 +64,10 @@ export function drawStory({ seed, scenario: named, ...drawing }: Drawing): Story
   if (scenario === "in-use") {
     const inUseSteps = planInUse(prng.branch("in-use"), nodes, safetyMs);
     return { seed, settings: { ...settings, inUseSteps }, faults: [], work: [] };
+  }
+  if (scenario === "gates") {
+    const gateSteps = planGates(prng.branch("gates"), nodes, safetyMs);
+    return { seed, settings: { ...settings, gateSteps }, faults: [], work: [] };
   }
   if (scenario === "drills") {
     const drillSteps = planDrills(prng.branch("drills"), nodes, safetyMs);

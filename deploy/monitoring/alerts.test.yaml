@@ -573,6 +573,27 @@ tests:
             exp_annotations:
               { summary: "Images of the list prod that the registry does not have: 2. meridian status names the list." }
 
+  - name: an image in use is reported once, with its deadline, and as blocked as soon as one node refuses it
+    interval: 1m
+    input_series:
+      - { series: 'meridian_in_use_block_timestamp_seconds{instance="eu-1",list="prod",digest="sha256:a"}', values: "86400x4 0x5" }
+      - { series: 'meridian_in_use_block_timestamp_seconds{instance="us-1",list="prod",digest="sha256:a"}', values: "86400x10" }
+    alert_rule_test:
+      - { alertname: MeridianInUseImageBlocked, eval_time: 3m, exp_alerts: [] }
+      - alertname: MeridianInUseImageInGrace
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { list: prod, digest: "sha256:a", severity: warning }
+            exp_annotations:
+              summary: "From 1970-01-02 00:00:00 +0000 UTC, the security policy refuses sha256:a, which is in use. meridian in-use prod names it."
+      - { alertname: MeridianInUseImageInGrace, eval_time: 7m, exp_alerts: [] }
+      - alertname: MeridianInUseImageBlocked
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { list: prod, digest: "sha256:a", severity: critical }
+            exp_annotations:
+              summary: "The security policy refuses sha256:a, which is in use. meridian in-use prod names it."
+
   - name: a silent edge is reported once, but not one that another node hears, or that comes back
     interval: 1m
     input_series:

@@ -239,12 +239,19 @@ function trafficOperations({ core, transfers, trafficStore, demand, feed, copies
   };
 }
 
-function inUseOperations({ core, accounts, feed, watchInUse, clusterView }: Parts) {
+function inUseOperations({ core, accounts, feed, watchInUse, watchBlocked, clusterView }: Parts) {
   const manageLists = new ManageLists({ ...core, accounts });
   return {
     manageLists,
     reportInUse: bind(reportInUse, { ...core, manageLists }),
-    describeInUse: new DescribeInUse({ ...core, manageLists, watchInUse, clusterView, images: feed.images }),
+    describeInUse: new DescribeInUse({
+      ...core,
+      manageLists,
+      watchInUse,
+      watchBlocked,
+      clusterView,
+      images: feed.images,
+    }),
   };
 }
 
@@ -352,6 +359,7 @@ function policyOperations(parts: Parts) {
     describeScan,
     requestScan,
     planGate,
+    endingExceptions: parts.security.endingExceptions,
     planFollow: bind(planFollow, { ...core, upstreamAccess: parts.upstreamAccess }),
     planExports: new PlanExports({
       ...parts.ports,

@@ -120,6 +120,7 @@ import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
 import { DesiredStateCache } from "../registry/follow/desired-state-cache.ts";
 import { Follow } from "../registry/follow/follow.ts";
 import { EdgeSpace } from "../registry/gc/edge-space.ts";
+import { WatchBlocked } from "../registry/in-use/watch-blocked.ts";
 import { PushedImages } from "../registry/policy/pushed-images.ts";
 import { Quotas } from "../registry/policy/quotas.ts";
 import { SignatureGuard } from "../registry/policy/signature-guard.ts";
@@ -471,22 +472,27 @@ function withDeltas(lower: Awaited<ReturnType<typeof openCluster>>) {
   return { ...lower, deltaCache: new DeltaCache(deps), deltaCopies };
 }
 
+async function openSecurity(lower: ReturnType<typeof withDeltas>): Promise<Security> {
+  const { config, ports, tunables, storage, core, feed, transfers, watchOutcomes, newNode, isRescue } = lower;
+  const uploads = allowedUploads(storage.uploads, { names: transfers.residency, unnamed: storage.unnamed });
+  const scans = { windowScans: tunables.windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads }) };
+  return await Security.open({ ...core, ...scans, config, feed, transfers, watchOutcomes, newNode, isRescue });
+}
+
 /** Builds policy enforcement (quotas, security), garbage collection, upstream caching and status reporting. */
 async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const { config, ports, tunables, storage, policy, core, deltaCache, deltaCopies, startCatchUp, isRescue } = lower;
   const { newNode, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = lower;
-  const { feed, transfers, placement, retention, sync, pulls, outcomes, watchOutcomes } = lower;
-  const { metadata, blobs, uploads, unnamed } = storage;
+  const { feed, transfers, placement, retention, sync, pulls, outcomes } = lower;
+  const { metadata, blobs } = storage;
   const { arrivals, fetchBlob, residency, serveBlobs, holderCache } = transfers;
-  const { windowScans, evictionWindow, streamThreshold, pacedBytesMin } = tunables;
+  const { evictionWindow, streamThreshold, pacedBytesMin } = tunables;
 
   const removeAbandoned: Collector["removeAbandoned"] = async (...args) => await gc.removeAbandoned(...args);
   const reclaimers = { arrivals, deltaCache, removeAbandoned };
   const unfinished = new UnfinishedUploads({ ...core, ...reclaimers, pushes, watchDisk, placement });
   const quotas = await Quotas.open({ ...core, feed, unfinished, retention });
-  const scanUploads = allowedUploads(uploads, { names: residency, unnamed });
-  const scanDeps = { windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads: scanUploads }) };
-  const security = new Security({ ...core, ...scanDeps, config, feed, transfers, watchOutcomes, isRescue });
+  const security = await openSecurity(lower);
   const { gate, firstScans } = security;
   const askPeers = new AskPeers({ ...core, pins: blobs.pins, self: metadata.self });
   const addWins = new AddWinsRepair({ ...core, askPeers, fetchContent });
@@ -521,6 +527,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     unfinished,
     quotas,
     security,
+    watchBlocked: new WatchBlocked({ ...core, gate, watchInUse: lower.watchInUse }),
     askPeers,
     addWins,
     applyFloor: new ApplyFloor({ ...core, addWins }),

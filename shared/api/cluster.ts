@@ -8,6 +8,7 @@ import { defineEndpoints, PATHS } from "./endpoint.ts";
 import { LateEventsSchema, WebhookStatusSchema } from "./events.ts";
 import { count, flag, listOf, NO_EXTRA_KEYS, oneOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
 import { GcStateSchema, RetentionPauseSchema, UnfinishedUploadsSchema } from "./gc.ts";
+import { BlockedImagesSchema } from "./in-use.ts";
 import { QUOTA_USAGE } from "./policies.ts";
 import { KEEP_KEY, RemovalSchema } from "./removal.ts";
 import { WorkerSchema } from "./workers.ts";
@@ -21,6 +22,11 @@ export const AlertSchema = Type.Object({
   summary: text("What is wrong."),
   cause: optionalText("Why."),
   advice: optionalText("What to do."),
+  images: optionalList(
+    Type.Object({ image: Type.String(), cause: Type.Optional(Type.String()) }),
+    "The first few affected images.",
+  ),
+  imageCount: Type.Optional(count("All affected images.")),
 });
 export type AlertJson = Static<typeof AlertSchema>;
 
@@ -264,6 +270,7 @@ export const ClusterSchema = Type.Object({
       missing: count("Listed images that the registry does not have."),
       images: listOf(Type.Object({ image: Type.String(), cause: Type.String() }), "The first ten of them."),
       denied: Type.Optional(count("For administrators: reported images that the list's account could not add.")),
+      blocked: Type.Optional(BlockedImagesSchema),
     }),
     "Lists of images in use that need attention, as far as the caller may pull their images.",
   ),

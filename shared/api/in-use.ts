@@ -39,6 +39,18 @@ const InUseImageSchema = Type.Object({
 });
 export type InUseImageJson = Static<typeof InUseImageSchema>;
 
+const BlockedImageSchema = Type.Object({
+  image: text("As it was reported."),
+  reason: text("Why the security policy objects to it."),
+  graceEndsAt: optionalText("It is served until then. Absent if it is refused now."),
+});
+export type BlockedImageJson = Static<typeof BlockedImageSchema>;
+
+export const BlockedImagesSchema = listOf(
+  BlockedImageSchema,
+  "The listed images that the security policy refuses, or will after their grace period. Absent if there are none.",
+);
+
 const ListSchema = Type.Object({
   list: text("Its name."),
   region: optionalText("Absent before the first report."),
@@ -61,6 +73,7 @@ const ListSchema = Type.Object({
     },
     { description: "`ours`, `missing` and `stored` count only the repositories that the caller may pull." },
   ),
+  blocked: Type.Optional(BlockedImagesSchema),
   canStart: Type.Optional(
     oneOf(
       ["yes", "no", "unknown"],

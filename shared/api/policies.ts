@@ -192,11 +192,11 @@ export type QuotaUsageJson = Static<typeof QUOTA_USAGE>;
 export const GATE_OUTCOMES = ["blocked", "warned", "undecided"] as const;
 
 const GATE_PLAN = Type.Object({
-  examined: count("Images whose security rule changes; without `text`, those under a rule that only warns."),
+  examined: count("Images whose security rule or bans change; without `text`, those under a rule that only warns."),
   blocked: count("Those that would be refused, and are not now."),
   stillBlocked: count("Those that would be refused, as they are now."),
-  warned: count("Those that a rule with `enforce: false` would warn of."),
-  undecided: count("Images that pass only because they are unscanned, or whose signature or content is unavailable."),
+  warned: count("Those that would get a warning: in a grace period, or by `enforce: false`."),
+  undecided: count("Images that have no scan result yet, or whose signature or content is unavailable."),
   images: listOf(
     Type.Object({
       name: text("Repository."),
@@ -204,8 +204,9 @@ const GATE_PLAN = Type.Object({
       tags: Type.Array(Type.String()),
       outcome: Type.Enum(GATE_OUTCOMES),
       reason: Type.String(),
+      inUse: optionalList(Type.String(), "The lists of images in use that name it, if any."),
     }),
-    "The first 1,000 of each outcome.",
+    "Those that are in use, and then the first 1,000 of each outcome.",
   ),
 });
 export type GatePlanJson = Static<typeof GATE_PLAN>;

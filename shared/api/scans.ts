@@ -73,10 +73,11 @@ export const ScanSchema = Type.Object({
       {
         blocked: Type.Boolean(),
         isWaiting: Type.Optional(flag("Pulls wait for the first scan.")),
-        reason: optionalText("The error message returned to a blocked client."),
-        warning: optionalText("Why a rule that is not enforced would block it."),
+        reason: optionalText("The error message that a client gets."),
+        warning: optionalText("Why it is blocked after its grace period, or would be if its rule were enforced."),
+        graceEndsAt: optionalText("When its grace period ends."),
       },
-      { description: "Absent if no security rule applies to the repository." },
+      { description: "Absent if no security rule and no ban applies to the repository." },
     ),
   ),
 });

@@ -13,4 +13,8 @@ export const POLICY_METRICS = {
   ),
   meridian_in_use_report_age_seconds: gauge("Time since a list of images in use was last reported.", ["list"]),
   meridian_in_use_missing_images: gauge("Images of the list that the registry does not have.", ["list"]),
+  meridian_in_use_block_timestamp_seconds: gauge(
+    "For up to 50 images of each list: when the grace period ends, or 0 if the security policy refuses the image now.",
+    ["list", "digest"],
+  ),
 } as const satisfies MetricTable;

@@ -16,11 +16,11 @@ export const SECURITY_METRICS = {
     ["cause"],
   ),
   meridian_gate_refusals_total: counter(
-    "Reads that the security policy refused, by reason: vulnerable, unscanned, unsupported, unsigned, unverified or pending (the first scan).",
+    "Reads that the security policy refused, by reason: banned, vulnerable, unscanned, unsupported, unsigned, unverified or pending (no scan result yet).",
     ["reason"],
   ),
   meridian_gate_warnings_total: counter(
-    "Reads of manifests that a security rule with `enforce: false` warned of, by the reasons of a refusal.",
+    "Reads of manifests that got a warning, in a grace period or by `enforce: false`, by the reasons of a refusal.",
     ["reason"],
   ),
   meridian_robot_expiry_timestamp_seconds: gauge(

@@ -17,6 +17,13 @@ export const ADDED_KEYS: AddedKeys = {
   "immutable[].expirable": ({ immutable = [] }) => immutable.some(({ expirable }) => expirable !== undefined),
   "upstreams[].credentialsSecret": ({ upstreams = [] }) => upstreams.some((rule) => "credentialsSecret" in rule),
   "exports[].credentialsSecret": ({ exports = [] }) => exports.some((rule) => "credentialsSecret" in rule),
+  bans: ({ bans }) => bans !== undefined,
+  "security[].fixableOnly": ({ security = [] }) => security.some(({ fixableOnly }) => fixableOnly !== undefined),
+  "security[].grace": ({ security = [] }) => security.some(({ grace }) => grace !== undefined),
+  "security[].ignore[].match": ({ security = [] }) =>
+    security.some(({ ignore = [] }) => ignore.some(({ match }) => match !== undefined)),
+  "security[].ignore[].reason": ({ security = [] }) =>
+    security.some(({ ignore = [] }) => ignore.some(({ reason }) => reason !== undefined)),
 };
 
 export function addedKeysIn(document: PolicyDocument, added: AddedKeys): readonly string[] {

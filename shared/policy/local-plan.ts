@@ -5,6 +5,7 @@
 import type { PolicyWarningJson } from "../api/policies.ts";
 import type { OnScanProgress } from "../api/progress.ts";
 import type { RepositoryName } from "../oci/reference.ts";
+import { hasGates } from "./gate-rules.ts";
 import type { Policy } from "./policy.ts";
 import { upstreamOf } from "./sections/upstreams.ts";
 
@@ -20,7 +21,7 @@ export function omittedFromLocalPlan(draft: Policy, current: Policy): PolicyWarn
   const parts = [
     ["upstreams", draft.upstreams.some(({ follow }) => follow.length > 0), "what follow rules would copy and prune"],
     ["exports", draft.exports.length > 0, "which images and tags the targets of exports already have"],
-    ["security", draft.security.length > 0 && current.upstreams.length > 0, "which cached images would be blocked"],
+    ["security", hasGates(draft) && current.upstreams.length > 0, "which cached images would be blocked"],
   ] as const;
   return parts
     .filter(([, applies]) => applies)

@@ -2,6 +2,7 @@
 import type {
   ExportPlanJson,
   FollowPlanJson,
+  GatePlanJson,
   PolicyChangeJson,
   PolicyPlanJson,
   QuotaUsageJson,
@@ -24,6 +25,10 @@ const VALUE_LENGTH_MAX = 100;
 const NO_CHANGES = "changes no rule";
 
 export const GATE_HEADINGS = { blocked: "would newly block", warned: "would warn of", undecided: "cannot judge" };
+
+export function describeGateImpact({ reason, inUse }: GatePlanJson["images"][number]): string {
+  return inUse === undefined ? reason : `IN USE by ${inUse.join(", ")}: ${reason}`;
+}
 
 /** Lists how a plan differs from the policy in force. Each line lacks its subject. Empty if nothing was compared. */
 export function describeChanges({ rollbackOf, changes }: PolicyPlanJson): readonly string[] {

@@ -48,11 +48,15 @@ function ruleChanges(section: string, before: readonly NamedRule[], after: reado
 
 function rulesOf(section: unknown): readonly NamedRule[] {
   return (isJsonArray(section) ? section : []).filter(isJsonObject).map((rule, index) => {
-    const { match, prefix, from, tags, to, ...rest } = rule;
-    const selected = [match ?? prefix ?? from, tags].filter((part) => typeof part === "string").join(":");
-    const name = [selected, to].filter((part) => typeof part === "string" && part !== "").join(" to ");
+    const { match, prefix, from, tags, to, vulnerability, digest, ...rest } = rule;
+    const selected = joined([match ?? prefix ?? from, tags], ":");
+    const name = joined([joined([vulnerability ?? digest, selected], " in "), to], " to ");
     return { number: index + 1, name, values: new Map(flatten(rest, "")) };
   });
+}
+
+function joined(parts: readonly unknown[], separator: string): string {
+  return parts.filter((part) => typeof part === "string" && part !== "").join(separator);
 }
 
 /** Names nested values by their path, such as `follow.0.every`. A list of plain values stays one value. */

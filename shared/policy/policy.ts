@@ -9,6 +9,7 @@ import { TRUSTED_ROOT } from "../security/trusted-root.ts";
 import { parseDuration } from "../units.ts";
 import { checkedString, closedObject, durationField, millisecondsOf } from "../yaml/fields.ts";
 import { BANDWIDTH_RULE, type BandwidthRule, parseBandwidthRule } from "./sections/bandwidth.ts";
+import { BAN, type BanList, parseBan } from "./sections/bans.ts";
 import { EXPORT_RULE, type ExportRule, parseExportRule } from "./sections/exports.ts";
 import { IMMUTABLE_RULE, type ImmutableRule, parseImmutableRule } from "./sections/immutable.ts";
 import { LIMIT_RULE, type LimitRule, parseLimitRule } from "./sections/limits.ts";
@@ -46,6 +47,7 @@ export const POLICY_SCHEMA = closedObject({
   retention: section(RETENTION_RULE, "Which tags and untagged manifests are deleted."),
   quotas: section(QUOTA_RULE, "How much repositories may hold."),
   security: section(SECURITY_RULE, "Which images may be pulled."),
+  bans: section(BAN, "Vulnerabilities and digests that are refused, with or without a security rule."),
   trustedRoot: Type.Optional(TRUSTED_ROOT),
   upstreams: section(UPSTREAM_RULE, "Other registries whose images are cached."),
   exports: section(EXPORT_RULE, "Images that are pushed to other registries."),
@@ -85,6 +87,8 @@ export type Policy = {
   readonly quotas: readonly QuotaRule[];
   /** One rule list per concurrent version of the policy. An image must pass them all. */
   readonly security: readonly (readonly SecurityRule[])[];
+  /** One list per concurrent version of the policy that has any. */
+  readonly bans: readonly BanList[];
   /** In a conflict, the winner's upstreams. They allow a name only if every version with that prefix does. */
   readonly upstreams: readonly UpstreamRule[];
   /** Nothing can be pushed below these. Includes the prefixes of conflicting versions. */
@@ -99,6 +103,7 @@ export function parsePolicy(document: PolicyDocument): Policy {
   const immutable = (document.immutable ?? []).map(parseImmutableRule);
   const signers: ParsedSigners = new Map();
   const security = document.security?.map((rule, at) => parseSecurityRule(rule, at, document.trustedRoot, signers));
+  const bans = (document.bans ?? []).map(parseBan);
   return {
     isUnknown: false,
     document,
@@ -114,6 +119,7 @@ export function parsePolicy(document: PolicyDocument): Policy {
     retention: (document.retention ?? []).map(parseRetentionRule),
     quotas: (document.quotas ?? []).map(parseQuotaRule),
     security: security === undefined ? [] : [security],
+    bans: bans.length === 0 ? [] : [{ entries: bans, security: security ?? [] }],
     upstreams: (document.upstreams ?? []).map(parseUpstreamRule),
     upstreamPrefixes: (document.upstreams ?? []).map(({ prefix }) => prefix),
     exports: (document.exports ?? []).map(parseExportRule),
@@ -160,6 +166,7 @@ export function mergeConflicting(winner: Policy, losers: readonly Policy[]): Pol
     immutable: all.flatMap(({ immutable }) => immutable),
     unexpirable: all.flatMap(({ unexpirable }) => unexpirable),
     security: all.flatMap(({ security }) => security),
+    bans: all.flatMap(({ bans }) => bans),
     upstreams: winner.upstreams.map((rule) => {
       const versions = all.flatMap(({ upstreams }) => upstreams.filter(({ prefix }) => prefix === rule.prefix));
       const matches = (name: string): boolean => versions.every(({ allow }) => allow.matches(name));

@@ -9,11 +9,12 @@ import { readYaml } from "../yaml/read-yaml.ts";
 import { exportProblems } from "./export-checks.ts";
 import { policyKeyName } from "./key-names.ts";
 import { networkProblems } from "./network-checks.ts";
-import type { Policy } from "./policy.ts";
+import type { Policy, PolicyDocument } from "./policy.ts";
 import { POLICY_SCHEMA, parsePolicy } from "./policy.ts";
 import { refusedGlobs } from "./refused-globs.ts";
 import { type PolicyContext, regionProblems } from "./region-checks.ts";
 import type { BandwidthRule } from "./sections/bandwidth.ts";
+import { banProblems } from "./sections/bans.ts";
 import type { ReplicationRule } from "./sections/replication.ts";
 import { hasNever, OTHER_REGIONS } from "./sections/replication.ts";
 import type { SecurityRule } from "./sections/security.ts";
@@ -53,6 +54,8 @@ export function* readPolicyInSteps(
     ...policy.replication.flatMap(replicationProblems),
     ...policy.bandwidth.flatMap(bandwidthProblems),
     ...policy.security.flat().flatMap(securityProblems),
+    ...(document.value.security ?? []).flatMap(severityProblems),
+    ...(document.value.bans ?? []).flatMap(banProblems),
     ...regionProblems(policy, regions, ctx).take(PROBLEMS_MAX),
     ...networkProblems(policy).take(PROBLEMS_MAX),
     ...upstreamProblems(policy).take(PROBLEMS_MAX),
@@ -87,6 +90,12 @@ function securityProblems({ signers }: SecurityRule, at: number): readonly Probl
   const message =
     "names an identity, so the policy needs a trustedRoot; for the public Sigstore, `cosign trusted-root create --with-default-services` prints it";
   return [{ path: ["security", at, "signedBy"], message }];
+}
+
+function severityProblems(rule: NonNullable<PolicyDocument["security"]>[number], at: number): readonly Problem[] {
+  return (["fixableOnly", "grace"] as const)
+    .filter((key) => rule[key] !== undefined && rule.blockSeverity === undefined)
+    .map((key) => ({ path: ["security", at, key], message: "has no effect without blockSeverity" }));
 }
 
 function bandwidthProblems({ from, to }: BandwidthRule, at: number): readonly Problem[] {

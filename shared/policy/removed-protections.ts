@@ -26,7 +26,7 @@ import {
   type ReplicationRule,
 } from "./sections/replication.ts";
 import type { RetentionRule } from "./sections/retention.ts";
-import { securityLosses } from "./security-checks.ts";
+import { banLosses, securityLosses } from "./security-checks.ts";
 import { upstreamLosses } from "./upstream-checks.ts";
 
 type Loss = string | false;
@@ -64,6 +64,7 @@ export function removedProtections(before: Policy, after: Policy, regions: reado
     ...compareSection("security", before.security, after.security.flat(), ({ old, next }, analysis) =>
       securityLosses(analysis, old, next),
     ),
+    ...compare("bans", (analysis) => banLosses(analysis, before, after)),
     ...compare("networks", (analysis) => networkLosses(analysis, before, after)),
     ...compare("upstreams", (analysis) => upstreamLosses(analysis, before, after)),
     ...compare("exports", (analysis) => exportLosses(analysis, before, after)),

@@ -1,7 +1,8 @@
-/** What `policy plan` and `apply` say about the `security` section. */
+/** What `policy plan` and `apply` say about the `security` and `bans` sections. */
 import type { KeyObject } from "node:crypto";
-import type { PolicyWarningJson } from "../api/policies.ts";
+import type { PolicyWarningJson, RemovedProtectionJson } from "../api/policies.ts";
 import { SEVERITIES } from "../api/scans.ts";
+import { formatDuration } from "../format.ts";
 import type { Glob } from "../glob/glob.ts";
 import type { Signers, TrustedIdentity } from "../security/signers.ts";
 import { NO_REPOSITORY } from "../security/workflow-owners.ts";
@@ -9,7 +10,7 @@ import { type Analysis, LOOKUP_STEPS, TEXT_STEPS, warningsOf } from "./analysis.
 import { trustedRootHash } from "./fingerprint.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, ruleJson } from "./rule.ts";
-import type { SecurityRule } from "./sections/security.ts";
+import { type Exception, formatDay, liftsBans, type SecurityRule } from "./sections/security.ts";
 
 const section = "security";
 const KEY_COMPARISON_STEPS = 100;
@@ -26,6 +27,48 @@ export function securityWarnings({ security }: Policy): readonly PolicyWarningJs
   });
 }
 
+/** An exception that lets a banned vulnerability through. */
+export type LiftedBan = { readonly id: string; readonly exception: Exception };
+
+export function* liftedBans(analysis: Analysis, { bans }: Policy): Generator<LiftedBan> {
+  for (const { entries, security } of bans) {
+    for (const [id, ofId] of Map.groupBy(entries, ({ subject }) => subject)) {
+      analysis.spend(LOOKUP_STEPS * security.length);
+      for (const exception of security.flatMap(({ exceptions }) => exceptions.get(id) ?? []).filter(liftsBans)) {
+        const { match } = exception;
+        if (ofId.some((ban) => match !== undefined && analysis.mayOverlap(ban.match, match))) yield { id, exception };
+      }
+    }
+  }
+}
+
+export function describeLiftedBan({ id, exception: { match, lastDay, reason } }: LiftedBan): string {
+  const why = reason === undefined ? "" : `: ${reason}`;
+  return `the ban of ${id} is lifted for ${match?.pattern} until ${formatDay(lastDay)}${why}`;
+}
+
+export function banWarnings(policy: Policy): readonly PolicyWarningJson[] {
+  return warningsOf("bans", "exceptions that lift a ban", (analysis) =>
+    liftedBans(analysis, policy).map((lifted) => ({ section: "bans", message: describeLiftedBan(lifted) })),
+  );
+}
+
+export function* banLosses(analysis: Analysis, before: Policy, after: Policy): Generator<RemovedProtectionJson> {
+  const kept = Map.groupBy(
+    after.bans.flatMap(({ entries }) => entries),
+    ({ subject }) => subject,
+  );
+  for (const old of before.bans.flatMap(({ entries }) => entries)) {
+    const successors = kept.get(old.subject) ?? [];
+    if (successors.some((next) => analysis.includes(next, old))) continue;
+    const part = successors.some((next) => analysis.overlaps(next, old)) ? "a part of " : "";
+    yield {
+      section: "bans",
+      message: `bans rule ${old.number}: ${old.subject} is no longer banned in ${part}${old.match.pattern}`,
+    };
+  }
+}
+
 /** Returns the protections that are lost when `next`, or no rule, applies instead of `old`. */
 export function securityLosses(
   analysis: Analysis,
@@ -36,19 +79,40 @@ export function securityLosses(
   if (next?.isEnforced === false) {
     return [securityLosses(analysis, old).some(Boolean) && "it only warns, so what it blocks can be pulled"];
   }
-  const exceptions = old.blockSeverity === undefined ? [] : [...(next?.exceptions ?? [])];
-  analysis.spend(TEXT_STEPS * exceptions.length);
   const unblocked = blockedBy(old).slice(blockedBy(next).length);
   return [
     unblocked.length > 0 && `${unblocked.join(", ")} vulnerabilities no longer block`,
-    old.blocksUnscanned && next?.blocksUnscanned !== true && "unscanned images can be pulled",
+    ...(old.blockSeverity === undefined || next?.blockSeverity === undefined ? [] : leniencies(analysis, old, next)),
+    // Of a rule that is removed, the lost severities say enough.
+    (old.blocksUnscanned || (old.awaitsFirstScan && next?.blockSeverity !== undefined)) &&
+      !(next?.blocksUnscanned === true || next?.awaitsFirstScan === true) &&
+      "unscanned images can be pulled",
     old.blocksUnsupported && next?.blocksUnsupported !== true && "images of unsupported systems can be pulled",
     old.blocksPartlyRead && next?.blocksPartlyRead !== true && "partly scanned images can be pulled",
-    ...exceptions.map(
-      ([id, lastDay]) =>
-        lastDay > (old.exceptions.get(id) ?? 0) && `${id} is ignored${old.exceptions.has(id) ? " for longer" : ""}`,
-    ),
     ...signerLosses(analysis, old.signers, next?.signers),
+  ];
+}
+
+/** Returns how `next` lets findings pass that `old` blocks at the same severity. */
+function leniencies(analysis: Analysis, old: SecurityRule, next: SecurityRule): readonly (string | false)[] {
+  const ignored = [...next.exceptions].flatMap(([id, exceptions]) =>
+    exceptions.map(({ match, lastDay }) => {
+      const earlier = old.exceptions.get(id) ?? [];
+      analysis.spend(TEXT_STEPS * (1 + earlier.length));
+      const asWide = earlier.filter(
+        (one) => one.match === undefined || analysis.covers(one.match, match ?? next.match),
+      );
+      const where = match === undefined ? "" : ` in ${match.pattern}`;
+      return (
+        asWide.every((one) => one.lastDay < lastDay) &&
+        `${id} is ignored${where}${asWide.length > 0 ? " for longer" : ""}`
+      );
+    }),
+  );
+  return [
+    next.isFixableOnly && !old.isFixableOnly && "vulnerabilities without a fix no longer block",
+    next.graceMs > old.graceMs && `a new finding blocks only after ${formatDuration(next.graceMs)}`,
+    ...ignored,
   ];
 }
 

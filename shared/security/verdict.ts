@@ -20,7 +20,7 @@ import { isRepositoryName, type RepositoryName } from "../oci/reference.ts";
 export const SCANNER_ACTOR = "meridian:scanner";
 /** The `request` that a waiting pull leaves on an image without a verdict. Any outcome of a scan ends it. */
 export const FIRST_SCAN_REQUEST = "first-scan";
-/** Limit per severity. Further vulnerabilities are counted, but the policy's `ignore` cannot apply to them. */
+/** Limit per severity. Further vulnerabilities are counted, and are named only in `findings`. */
 const LISTED_IDS_MAX = 500;
 
 const AttachmentSchema = Type.Object({ manifest: Type.String(), blob: Type.String() });
@@ -33,12 +33,31 @@ const ATTEMPT = {
   databaseMs: Type.Number(),
 };
 
+/** A vulnerability at one severity, with or without a fix, and the scans between which the image had it. */
+const FindingStateSchema = Type.Object({
+  id: Type.String(),
+  severity: Type.Enum(SEVERITIES),
+  mayHaveFix: Type.Boolean(),
+  /** 0 if the image's first scan has found it. */
+  sinceMs: Type.Number(),
+  /** Absent if the last scan has found it. */
+  untilMs: Type.Optional(Type.Number()),
+});
+export type FindingState = Static<typeof FindingStateSchema>;
+
 const ResultSchema = Type.Object({
   ...ATTEMPT,
   counts: SeverityCountsSchema,
   ids: Type.Record(Type.Enum(SEVERITIES), Type.Array(Type.String())),
-  /** The encoded findings, and how many did not fit (`packed-findings.ts`). Absent in results of older releases. */
-  findings: Type.Optional(Type.Object({ packed: Type.String(), omitted: Type.Integer() })),
+  /**
+   * The encoded findings, how many did not fit, and the IDs of those (`packed-findings.ts`). Results of older releases
+   * lack the last, or all.
+   */
+  findings: Type.Optional(
+    Type.Object({ packed: Type.String(), omitted: Type.Integer(), omittedIds: Type.Optional(Type.String()) }),
+  ),
+  /** The vulnerabilities that rescans have added, changed or dropped (`finding-history.ts`). */
+  history: Type.Optional(Type.Array(FindingStateSchema)),
   /** Digest of the findings. Reports differ even if their findings do not. */
   fingerprint: Type.String(),
   report: AttachmentSchema,

@@ -1,6 +1,10 @@
-/** Says where an image runs, for the CLI and the console. */
-import type { InUseListJson } from "../api/in-use.ts";
+/** Says where an image runs, and whether it is blocked, for the CLI and the console. */
+import type { BlockedImageJson, InUseListJson } from "../api/in-use.ts";
 
 export function describeLists(lists: readonly Pick<InUseListJson, "list" | "region">[]): string {
   return lists.map(({ list, region }) => (region === undefined ? list : `${list} (${region})`)).join(", ");
+}
+
+export function describeBlock({ reason, graceEndsAt }: BlockedImageJson): string {
+  return `blocked${graceEndsAt === undefined ? "" : ` from ${graceEndsAt}`}: ${reason}`;
 }

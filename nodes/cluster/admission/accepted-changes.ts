@@ -28,6 +28,7 @@ import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { FLOORS } from "../../../shared/floor/floor.ts";
+import { ANNOUNCED_BLOCKS } from "../../../shared/security/announced-blocks.ts";
 import { VERDICTS } from "../../../shared/security/verdict.ts";
 import type { PullFrame } from "../../ports/peers.ts";
 
@@ -48,6 +49,7 @@ const IGNORED_COLLECTIONS = new Set(
     IMAGE_AUDIT_LOG,
     MEMBER_KEYS,
     VERDICTS,
+    ANNOUNCED_BLOCKS,
     LOST_TAGS,
     READMISSIONS,
     WANTED_IMAGES,

@@ -62,14 +62,7 @@ export type ImageExportDeps = SyncBarrierDeps & {
   readonly images: Images;
   readonly policy: PolicyView;
   readonly transfers: Pick<Transfers, "fetchBlob" | "residency">;
-  readonly gate: {
-    check(
-      part: "manifest",
-      repo: RepositoryName,
-      digest: Digest,
-      recipient: "copy",
-    ): Promise<GateViolation | undefined>;
-  };
+  readonly gate: { check(part: "manifest", repo: RepositoryName, digest: Digest): Promise<GateViolation | undefined> };
   readonly cachedManifests: { ensure(from: UpstreamRepository, reference: Reference): Promise<unknown> };
   readonly evidence: { fetchSignaturesOf(from: UpstreamRepository, subject: Digest): Promise<readonly Error[]> };
   readonly targets: ExportTargets;
@@ -385,7 +378,7 @@ export class ImageExport {
     const { policy, gate } = this.#deps;
     const barred = whyBarred(this.#rule, policy.current().neverRules, this.#image.repo);
     if (barred !== undefined) throw new ExportFailure("blocked", barred, "repository");
-    const violation = await gate.check("manifest", this.#image.repo, digest, "copy");
+    const violation = await gate.check("manifest", this.#image.repo, digest);
     if (violation === undefined) return;
     if (violation.reason === "pending") throw new ScanPending(violation.message);
     throw new ExportFailure(violation.reason === "unverified" ? "unreachable" : "blocked", violation.message);

@@ -1,6 +1,6 @@
 /**
- * Follows the listed images: it tells the reconciler of those that are new in this region's lists, and keeps the missing
- * ones for alerts. A repository is read again only after it, or its entries in a list, have changed.
+ * Follows the listed images: it tells the reconciler of those that are new in this region's lists, and keeps their
+ * manifests for alerts. A repository is read again only after it, or its entries in a list, have changed.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -28,7 +28,7 @@ type Deps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 
 type RepositoryState = {
   /** By list. */
-  readonly missing: ReadonlyMap<string, readonly ResolvedImage[]>;
+  readonly listed: ReadonlyMap<string, readonly ResolvedImage[]>;
   /** The manifests that the reconciler has been told of, each with the platforms of its lists. */
   readonly requested: ReadonlyMap<Digest, string>;
 };
@@ -71,7 +71,12 @@ export class WatchInUse {
 
   /** Reads memory only. */
   missingIn(list: string): readonly ResolvedImage[] {
-    return [...this.#repositories.values()].flatMap(({ missing }) => missing.get(list) ?? []);
+    return this.imagesOf(list).filter(({ missing }) => missing !== undefined);
+  }
+
+  /** Reads memory only. */
+  imagesOf(list: string): readonly ResolvedImage[] {
+    return [...this.#repositories.values()].flatMap(({ listed }) => listed.get(list) ?? []);
   }
 
   async #pass(signal: AbortSignal): Promise<"idle"> {
@@ -104,12 +109,11 @@ export class WatchInUse {
   async #check(repo: RepositoryName): Promise<void> {
     const { inUse, metadata, reconciler } = this.#deps;
     const reader = new MetadataReader(metadata.bulkReads);
-    const missing = new Map<string, readonly ResolvedImage[]>();
+    const listed = new Map<string, readonly ResolvedImage[]>();
     const requested = new Map<Digest, string>();
     for (const [list, { byRepository, regions }] of inUse.contents) {
       const images = await resolveListed(reader, byRepository.get(repo) ?? []);
-      const absent = images.filter((image) => image.missing !== undefined);
-      if (absent.length > 0) missing.set(list, absent);
+      if (images.length > 0) listed.set(list, images);
       if (!regions.has(metadata.self.region)) continue;
       const platforms = JSON.stringify(inUse.lastReport(list)?.platforms ?? "unreported");
       for (const digest of new Set(images.flatMap(({ manifests, index }) => [...manifests, index ?? []].flat()))) {
@@ -121,7 +125,7 @@ export class WatchInUse {
       if (before?.get(digest) === platforms) continue;
       reconciler.recheck({ repo, digest });
     }
-    if (missing.size + requested.size === 0) this.#repositories.delete(repo);
-    else this.#repositories.set(repo, { missing, requested });
+    if (listed.size === 0) this.#repositories.delete(repo);
+    else this.#repositories.set(repo, { listed, requested });
   }
 }

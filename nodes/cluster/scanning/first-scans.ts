@@ -69,7 +69,7 @@ export class FirstScans {
     }
   }
 
-  /** Needs both signs of absence: one lost probe, or one broken connection, must not open the gate. */
+  /** Needs both signs of absence: one lost probe, or one broken connection, must not fail a waiting pull. */
   #isReachable({ node, status }: ClusterMember): boolean {
     return status === "alive" || this.#deps.paths.reachable().some(({ nodeInfo }) => nodeInfo.node === node);
   }

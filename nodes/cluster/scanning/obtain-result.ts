@@ -20,6 +20,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { BlobContent } from "./blob-content.ts";
+import { historyAfter } from "./finding-history.ts";
 import { packFindings } from "./packed-findings.ts";
 import { bestResult } from "./shared-results.ts";
 
@@ -84,10 +85,11 @@ async function scan(context: Context, name: ScanTarget): Promise<ObtainedResult>
     databaseMs,
     ...(absent.length > 0 ? { isSparse: true } : {}),
   };
+  const found = { ...summarize(findings), findings: packFindings(findings), ...attempt };
+  const history = historyAfter(last, found);
   const summary = {
-    ...summarize(findings),
-    findings: packFindings(findings),
-    ...attempt,
+    ...found,
+    ...(history.length === 0 ? {} : { history }),
     fingerprint,
     gaps: [...gaps],
     sbomSuffices,

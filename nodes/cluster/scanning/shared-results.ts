@@ -22,12 +22,17 @@ import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
+import { withEarliestHistory } from "./finding-history.ts";
 
 /** `repo` has the report and the SBOM. Clients must not learn its name. */
 export type SharedResult = { readonly repo: RepositoryName; readonly result: ScanResult };
 
 export async function storedVerdict(reader: MetadataReader, image: ManifestName): Promise<Verdict | undefined> {
-  return verdictOf(await reader.document(VERDICTS, formatManifestName(image)));
+  const document = await reader.document(VERDICTS, formatManifestName(image));
+  const verdict = verdictOf(document);
+  if (verdict?.result === undefined || document.versions.length === 1) return verdict;
+  const concurrent = document.versions.map(({ value }) => value?.result);
+  return { ...verdict, result: withEarliestHistory(verdict.result, concurrent) };
 }
 
 /** Returns the open rescan requests, also those in a version that lost against a concurrent one. */
@@ -87,11 +92,13 @@ export async function* copiesOf(reader: MetadataReader, { repo, digest }: Manife
 export async function bestResult(reader: MetadataReader, image: ManifestName): Promise<SharedResult | undefined> {
   const own = (await storedVerdict(reader, image))?.result;
   let best = own && { repo: image.repo, result: own };
+  const all = [own];
   for await (const copy of copiesOf(reader, image)) {
     const result = (await storedVerdict(reader, copy))?.result;
     if (result !== undefined && isBetter(result, best?.result)) best = { repo: copy.repo, result };
+    all.push(result);
   }
-  return best;
+  return best === undefined || all.length === 1 ? best : { ...best, result: withEarliestHistory(best.result, all) };
 }
 
 /** On push, copies another repository's scan result, so that it survives a delete there. */

@@ -20,6 +20,7 @@ import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
+import { withEarliestHistory } from "./finding-history.ts";
 import type { ObtainedResult, ScanTarget } from "./obtain-result.ts";
 import { copiesOf, isScanCurrent, putVerdict, scanRequests, storedVerdict } from "./shared-results.ts";
 
@@ -57,7 +58,9 @@ export class VerdictStore {
           true,
         );
       }
-      return { result: { ...obtained.summary, sbom: sbom.attachment, report: report.attachment } };
+      // Another result may have arrived during the scan.
+      const summary = withEarliestHistory(obtained.summary, [last?.result]);
+      return { result: { ...summary, sbom: sbom.attachment, report: report.attachment } };
     });
   }
 

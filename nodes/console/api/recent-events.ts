@@ -11,6 +11,7 @@ const EVENTS_PER_REGION_MAX = 2;
 export const EVENT_LABELS: Readonly<Record<string, (data: EventData) => string>> = {
   "tag.moved": ({ digest, region }) => `${digest === undefined ? "deleted" : "tagged"} in ${region}`,
   "tag.conflict": () => "has a conflict",
+  "image.blocked": ({ deadline }) => (deadline === undefined ? "is blocked" : "is in its grace period"),
   "image.deleted": ({ region }) => `deleted in ${region}`,
   "region.unreachable": () => "became unreachable",
   "region.reachable": () => "is reachable again",

@@ -36,7 +36,7 @@
       {#if gate?.blocked}
         <p class="note bad"><strong>Pulls are refused</strong><br>{gate.reason}</p>
       {:else if gate?.isWaiting}
-        <p class="note warn"><strong>Pulls wait for the first scan</strong></p>
+        <p class="note warn"><strong>Pulls wait for the first scan</strong><br>{gate.reason ?? ""}</p>
       {:else if gate?.warning}
         <p class="note warn"><strong>Pulls get a warning</strong><br>{gate.warning}</p>
       {:else if gate}

@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { GatePlanJson } from "../../../shared/api/policies.ts";
   import { pluralize } from "../../../shared/format.ts";
-  import { GATE_HEADINGS } from "../../../shared/policy/plan-text.ts";
+  import { describeGateImpact, GATE_HEADINGS } from "../../../shared/policy/plan-text.ts";
   import { shorten } from "../ui/format.ts";
 
   const EXPANDED_IMAGES_MAX = 10;
@@ -20,10 +20,17 @@
   <p class="footer">Security would newly block none of {all}.</p>
 {/if}
 {#each groups as { outcome, heading, listed } (outcome)}
-  <details class="footer note {outcome === "blocked" ? "bad" : "warn"}" open={listed.length <= EXPANDED_IMAGES_MAX}>
+  <details
+    class="footer note {outcome === "blocked" ? "bad" : "warn"}"
+    open={listed.length <= EXPANDED_IMAGES_MAX || listed[0]?.inUse !== undefined}
+  >
     <summary>Security {heading} {plan[outcome]} of {all}</summary>
-    {#each listed as { name, digest, tags, reason }}
-      <p><code>{name}{tags.length > 0 ? `:${tags.join(", ")}` : `@${shorten(digest)}`}</code> – {reason}</p>
+    {#each listed as image}
+      {@const { name, digest, tags } = image}
+      <p>
+        <code>{name}{tags.length > 0 ? `:${tags.join(", ")}` : `@${shorten(digest)}`}</code> –
+        {describeGateImpact(image)}
+      </p>
     {/each}
     {#if plan[outcome] > listed.length}
       <p>and {plan[outcome] - listed.length} more</p>

@@ -22,7 +22,7 @@ import {
   OCI_IMAGE_MANIFEST,
 } from "../../../shared/oci/media-types.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
-import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import { isGated } from "../../../shared/policy/gate-rules.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { PushIntent } from "../../registry/manifests/repeated-push.ts";
@@ -66,5 +66,5 @@ function classifyRequest(
   if (SINGLE_CHALLENGE_AGENTS.test(agent)) return undefined;
   if (!isCrane(headers)) return scopes === undefined ? undefined : "possible";
   const hasRequestedPushScope = scopes !== undefined && caller.login?.isFromCrane === true;
-  return hasRequestedPushScope && securityRulesFor(policy.current(), repo).length === 0 ? "certain" : "possible";
+  return hasRequestedPushScope && !isGated(policy.current(), repo) ? "certain" : "possible";
 }

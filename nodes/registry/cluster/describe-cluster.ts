@@ -28,6 +28,7 @@ import type { PolicyHistory } from "../policy/policy-history.ts";
 import type { PushedImages } from "../policy/pushed-images.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import { secretAlerts } from "../secrets/secret-alerts.ts";
+import type { EndingExceptions } from "../security/ending-exceptions.ts";
 import type { advise } from "./advise.ts";
 import { compareSettings } from "./compare-settings.ts";
 import type { countCopies } from "./count-copies.ts";
@@ -52,6 +53,7 @@ type Deps = {
   readonly describeScrub: Bound<typeof describeScrub>;
   readonly describeSync: Pick<DescribeSync, "rulesIn">;
   readonly drain: Pick<Drain, "isDrained">;
+  readonly endingExceptions: Pick<EndingExceptions, "alerts">;
   readonly events: Pick<Events, "webhooks">;
   readonly gc: Pick<Collector, "state">;
   readonly knownEdges: () => ReturnType<typeof listEdges>;
@@ -99,6 +101,7 @@ export async function describeCluster(
   // These are not in the node's report, which every caller sees alike.
   const callerAlerts = [
     ...policyAlerts.failingWriteConcerns(isViewer),
+    ...deps.endingExceptions.alerts(caller),
     ...ignoredRuleAlerts(deps.accounts.directory.current.ignoredRules, isViewer),
     ...secretAlerts(deps.secrets.list(), isViewer),
     ...syncAlerts(deps.describeSync.rulesIn(members.flatMap(({ report }) => report ?? [])), caller),

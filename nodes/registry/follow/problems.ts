@@ -7,6 +7,7 @@ import type { Followed } from "../../../shared/policy/follow-capacity.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
+import { isBanRefusal } from "../security/gate/check-bans.ts";
 import { describeRule, followsUntagged } from "./listing.ts";
 
 const MESSAGE_LENGTH_MAX = 500;
@@ -70,7 +71,9 @@ export class ProblemLog {
 
 /** Returns the `kind` of a problem in `sync status`. */
 export function kindOf(cause: unknown): string {
-  if (isBlockedAtUpstream(cause instanceof RegistryError ? cause.cause : cause)) return "blocked";
+  if (isBanRefusal(cause) || isBlockedAtUpstream(cause instanceof RegistryError ? cause.cause : cause)) {
+    return "blocked";
+  }
   if (cause instanceof UpstreamError) return cause.kind;
   if (cause instanceof PruneRefusedError) return "unpruned";
   if (cause instanceof StaleUpstreamError) return "outdated";

@@ -12,12 +12,14 @@ import { type CheckRegionDeps, checkRegion } from "./check-region.ts";
 import { describeMissing } from "./describe-missing.ts";
 import { listsNaming } from "./lists-naming.ts";
 import { type ManageLists, unknownList } from "./manage-lists.ts";
+import { blockedJson, type WatchBlocked } from "./watch-blocked.ts";
 
 const ALERT_IMAGES_MAX = 10;
 
 type Deps = CheckRegionDeps & {
   readonly inUse: InUseLists;
   readonly watchInUse: WatchInUse;
+  readonly watchBlocked: Pick<WatchBlocked, "blockedIn" | "among">;
   readonly manageLists: ManageLists;
 };
 
@@ -56,9 +58,9 @@ export class DescribeInUse {
     return await Array.fromAsync(lists, async (list) => await this.#summarize(list, await this.#resolve(list, viewer)));
   }
 
-  /** Returns the lists that are silent, or have missing or denied images. Reads memory only, because `status` must not hang. */
+  /** Returns the lists that are silent, or have missing, denied or blocked images. Reads memory only: `status` must not hang. */
   problems(viewer: Viewer): NonNullable<ClusterJson["inUseProblems"]> {
-    const { inUse, watchInUse, clock, policy } = this.#deps;
+    const { inUse, watchInUse, watchBlocked, clock, policy } = this.#deps;
     return inUse.reported().flatMap((list) => {
       const missing = watchInUse.missingIn(list).filter(({ repo }) => maySeeNames(viewer.caller, repo));
       const isSilent = inUse.isSilent(list, clock.wallMs()) && this.#showsImages(list, viewer);
@@ -70,8 +72,13 @@ export class DescribeInUse {
         };
       });
       const denied = this.#deniedIn(list, viewer);
-      if (!isSilent && missing.length + denied === 0) return [];
-      return { list, isSilent, missing: missing.length, images, ...(denied > 0 && { denied }) };
+      const blocked = watchBlocked.blockedIn(list).filter(({ image }) => maySeeNames(viewer.caller, image.repo));
+      if (!isSilent && missing.length + denied + blocked.length === 0) return [];
+      const others = {
+        ...(denied > 0 && { denied }),
+        ...(blocked.length > 0 && { blocked: blocked.map(blockedJson) }),
+      };
+      return { list, isSilent, missing: missing.length, images, ...others };
     });
   }
 
@@ -109,7 +116,15 @@ export class DescribeInUse {
     const denied = this.#deniedIn(list, viewer);
     const stored = images.filter(({ state }) => state === "stored").length;
     const counts = { ...summary.counts, stored, ...(denied > 0 && { denied }) };
-    return { ...summary, counts, ...(images.length > 0 && { canStart: canStart(images, denied) }), images };
+    const blocked = (await this.#deps.watchBlocked.among(listed, signal)).map(blockedJson);
+    const isRefused = blocked.some(({ graceEndsAt }) => graceEndsAt === undefined);
+    return {
+      ...summary,
+      counts,
+      ...(blocked.length > 0 && { blocked }),
+      ...(images.length > 0 && { canStart: isRefused ? "no" : canStart(images, denied) }),
+      images,
+    };
   }
 
   async #summarize(list: string, listed: readonly ResolvedImage[]): Promise<InUseListJson> {

@@ -17,7 +17,7 @@ import { algorithmOf, type Digest, digestOf } from "../../../shared/oci/digest.t
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Manifest, parseManifest, readManifest } from "../../../shared/oci/manifest.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import { isGated } from "../../../shared/policy/gate-rules.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
@@ -32,6 +32,7 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import { expectPushable } from "../policy/upstream-prefixes.ts";
+import { expectNotBanned } from "../security/gate/check-bans.ts";
 import {
   type Acknowledge,
   type CommitRequest,
@@ -138,7 +139,7 @@ export class PushManifest {
    * @throws {RegistryError} `MANIFEST_INVALID`; `DIGEST_INVALID` when the bytes are not what the reference says;
    *   `MANIFEST_BLOB_UNKNOWN` for each part that no node stores; `UNAVAILABLE` when a known child's bytes are
    *   unreachable, or a silent member may have a part; `DENIED` (412) when the precondition fails, and (403) for an
-   *   immutable tag or a full quota.
+   *   immutable tag, a full quota or a banned digest.
    */
   async commit(
     { bytes, contentType, ...request }: PushManifestRequest,
@@ -214,6 +215,7 @@ export class PushManifest {
     allowSparse: boolean,
   ): Promise<readonly Digest[]> {
     const policy = this.#deps.policy.current();
+    expectNotBanned(policy, repo, { digest, manifest });
     const absent = await expectParts(transaction, { repo, digest, manifest }, atPeers, allowSparse);
     await linkExternal(transaction, { repo, digest, manifest }, atPeers);
 
@@ -224,7 +226,7 @@ export class PushManifest {
       isPendingRelease === true ? PENDING_RELEASE_MARK : "",
       async () => await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true),
     );
-    if (securityRulesFor(policy, repo).length > 0) await inheritScanResult(transaction, { repo, digest });
+    if (isGated(policy, repo)) await inheritScanResult(transaction, { repo, digest });
     await rewriteChildren(transaction, { repo, digest, manifest }, policy);
     return absent;
   }

@@ -10,7 +10,7 @@ import { HOW_TO_REMOVE_ALL, isEmptyInPlaceOfRules } from "../../../shared/policy
 import { hashOf } from "../../../shared/policy/fingerprint.ts";
 import { forgetWarnings } from "../../../shared/policy/forget-checks.ts";
 import { limitWarnings } from "../../../shared/policy/limit-checks.ts";
-import { expectPolicyKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type Policy, type PolicyDocument, type PolicyView } from "../../../shared/policy/policy.ts";
 import { policyWarnings } from "../../../shared/policy/policy-warnings.ts";
 import { readPolicyInSteps } from "../../../shared/policy/read-policy.ts";
 import { type PolicyContext, regionWarnings } from "../../../shared/policy/region-checks.ts";
@@ -24,7 +24,7 @@ import {
   revisionOf,
   type StoredPolicy,
 } from "../../../shared/policy/stored-policy.ts";
-import { type Diagnostic, formatDiagnostic, type Problem } from "../../../shared/yaml/problem.ts";
+import { type Diagnostic, formatDiagnostic, type KeyPath, type Problem } from "../../../shared/yaml/problem.ts";
 import type { YamlDocument, YamlResult } from "../../../shared/yaml/read-yaml.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
@@ -189,16 +189,14 @@ export class ApplyPolicy {
     throw new RegistryError("UNSUPPORTED", { outdated, hint }, { status: 409, message });
   }
 
-  /** Rules that are in force stay valid, so that a lost scanner does not block an edit of other rules. */
+  /** Rules that are in force can be edited, because `unscanned: allow` is the way out after the last scanner is lost. */
   #expectScannerFor({ value, locate }: YamlDocument<Policy>): void {
     const { membership, policy } = this.#deps;
     if (membership.members().some(hasScanner)) return;
-    const inForce = new Set(policy.current().document.security?.map((rule) => hashOf(rule)));
-    const mistakes = (value.document.security ?? []).flatMap((rule, at) =>
-      rule.blockSeverity === undefined || inForce.has(hashOf(rule))
-        ? []
-        : locate({ path: ["security", at, "blockSeverity"], message: "needs a scanner, and no member has one" }),
-    );
+    const inForce = new Set(scanDependents(policy.current().document).map(({ name }) => name));
+    const mistakes = scanDependents(value.document)
+      .filter(({ name }) => !inForce.has(name))
+      .map(({ path }) => locate({ path, message: "needs a scanner, and no member has one" }));
     const hint = "first set `scanner` in a node's configuration and restart it; see docs/scanning.md";
     if (mistakes.length > 0) throw invalidPolicy({ mistakes, hint });
   }
@@ -246,6 +244,18 @@ export class ApplyPolicy {
     }
     return false;
   }
+}
+
+/** Lists the keys that need scans. `name` identifies their rule across edits. */
+function scanDependents({ security = [], bans = [] }: PolicyDocument): readonly { name: string; path: KeyPath }[] {
+  return [
+    ...security.flatMap(({ match, blockSeverity }, at) =>
+      blockSeverity === undefined ? [] : { name: `security ${match}`, path: ["security", at, "blockSeverity"] },
+    ),
+    ...bans.flatMap(({ vulnerability }, at) =>
+      vulnerability === undefined ? [] : { name: `ban ${vulnerability}`, path: ["bans", at, "vulnerability"] },
+    ),
+  ];
 }
 
 /** Validates `trustedRoot` only if it has changed, so that it cannot block an urgent edit of another section. */

@@ -3,7 +3,7 @@ import type { ExportPlanJson } from "../../../shared/api/policies.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
-import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import { demandsNothing, gateRulesFor, withoutWaiting } from "../../../shared/policy/gate-rules.ts";
 import { mayCheckSecurity, type PlanOptions } from "../../../shared/policy/local-plan.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { ruleJson } from "../../../shared/policy/rule.ts";
@@ -15,13 +15,12 @@ import { claimOf } from "../../cluster/exports/tag-claim.ts";
 import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import { BlobContent } from "../../cluster/scanning/blob-content.ts";
 import { Classifier } from "../../cluster/scanning/classifier.ts";
-import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { SecretValues } from "../../cluster/secrets/registry-login.ts";
 import type { Transfers } from "../../cluster/transfer/transfers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Image, Images } from "../../storage/images/images.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { checkManifest } from "../security/gate/check-rules.ts";
+import { evaluate } from "../security/gate/evaluate.ts";
 import { SignatureVerifier } from "../security/gate/signature-verifier.ts";
 
 const CONCURRENCY = 8;
@@ -128,11 +127,13 @@ export class PlanExports {
     options: PlanOptions,
   ): Promise<boolean> {
     const { reader, clock, timers, policy } = this.#deps;
-    const rules = securityRulesFor(draft, repo).filter(({ isEnforced }) => isEnforced);
-    if (rules.length === 0 || !mayCheckSecurity(options, policy.current(), repo)) return false;
-    const sources = { images: new ScanReader(reader, repo), verifier: this.#verifier, classifier: this.#classifier };
-    const context = { ...sources, timers, rules, day: dayOf(clock.wallMs()) };
-    const check = async (deadline: AbortSignal) => await checkManifest({ ...context, signal: deadline }, digest);
-    return (await withTimeout(timers, IMAGE_TIMEOUT_MS, check, signal)) !== undefined;
+    const nowMs = clock.wallMs();
+    // An image that waits for its scan is exported later, and so counts as one to copy.
+    const rules = withoutWaiting(gateRulesFor(draft, repo, dayOf(nowMs)));
+    if (demandsNothing(rules) || !mayCheckSecurity(options, policy.current(), repo)) return false;
+    const sources = { reader, timers, verifier: this.#verifier, classifier: this.#classifier };
+    const check = async (deadline: AbortSignal) =>
+      await evaluate(sources, { kind: "manifest", repo, digest }, { ...rules, nowMs }, deadline);
+    return (await withTimeout(timers, IMAGE_TIMEOUT_MS, check, signal)).violation !== undefined;
   }
 }

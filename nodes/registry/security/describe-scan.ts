@@ -10,9 +10,9 @@ import { formatPlatform } from "../../../shared/oci/descriptor.ts";
 import { type Digest, parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import { isGated, markIgnored } from "../../../shared/policy/gate-rules.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { dayOf, markIgnored } from "../../../shared/policy/sections/security.ts";
+import { dayOf } from "../../../shared/policy/sections/security.ts";
 import { findingsIn, parseReport, SCAN_OUTPUT_BYTES_MAX } from "../../../shared/security/trivy-formats.ts";
 import { bySeverity, type ScanResult, type Verdict } from "../../../shared/security/verdict.ts";
 import type { MemberSources } from "../../cluster/membership/unanswered-seeds.ts";
@@ -25,7 +25,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Gate } from "./gate/gate.ts";
-import { SCAN_PENDING, warningOf } from "./gate/violation.ts";
+import { warningOf } from "./gate/violation.ts";
 
 type Deps = MemberSources & {
   readonly metadata: Metadata;
@@ -86,7 +86,7 @@ export async function describeScan(
     ...(results.length === 0 ? {} : { counts: countsOf(results) }),
     platforms:
       platforms.length > 0 ? platforms : [{ digest, status: "not-applicable", reason: "it is not a container image" }],
-    ...(securityRulesFor(policy.current(), repo).length === 0 ? {} : { gate: decision }),
+    ...(isGated(policy.current(), repo) ? { gate: decision } : {}),
   };
 }
 
@@ -96,12 +96,15 @@ async function decisionOn(
   digests: readonly Digest[],
 ): Promise<NonNullable<ScanJson["gate"]>> {
   const violations = await Array.fromAsync(digests, async (digest) => await gate.check("manifest", repo, digest));
-  const refusal = violations.find((violation) => violation !== undefined && violation.reason !== "pending");
+  const refusal = violations.find((found) => found !== undefined && (found.scan ?? "stalled") === "stalled");
   if (refusal !== undefined) return { blocked: true, reason: refusal.message };
-  if (violations.includes(SCAN_PENDING)) return { blocked: false, isWaiting: true };
+  const delayed = violations.find((found) => found?.scan === "delayed");
+  if (violations.some(Boolean)) return { blocked: false, isWaiting: true, ...(delayed && { reason: delayed.message }) };
   for (const digest of digests) {
-    const violation = await gate.check("warning", repo, digest);
-    if (violation !== undefined) return { blocked: false, warning: warningOf(violation) };
+    const found = await gate.check("warning", repo, digest);
+    if (found === undefined) continue;
+    const deadline = found.graceEndsMs === undefined ? {} : { graceEndsAt: new Date(found.graceEndsMs).toISOString() };
+    return { blocked: false, warning: warningOf(found), ...deadline };
   }
   return { blocked: false };
 }
@@ -132,10 +135,10 @@ async function findingsOf(
   { repo: reportRepo, result }: SharedResult,
   signal: AbortSignal,
 ): Promise<Pick<PlatformScanJson, "findings" | "reason">> {
-  const rules = securityRulesFor(policy.current(), repo);
+  const when = { repo, day: dayOf(clock.wallMs()) };
   try {
     const report = await content.bytes(reportRepo, parseDigest(result.report.blob), SCAN_OUTPUT_BYTES_MAX, signal);
-    return { findings: markIgnored(findingsIn(parseReport(report)), rules, dayOf(clock.wallMs())) };
+    return { findings: markIgnored(findingsIn(parseReport(report)), policy.current(), when) };
   } catch (cause) {
     if (!(cause instanceof RegistryError)) throw cause;
     // Hide the error if the report is shared from another repository, whose name it may reveal.

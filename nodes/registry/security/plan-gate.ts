@@ -1,27 +1,34 @@
 /**
- * Dry run of a draft policy's security rules on the stored images, using the gate's own checks. It cannot see an
- * upstream's signatures until the image has been pulled under a `signedBy` rule.
+ * Dry run of a draft policy's security rules and bans on the stored images, using the gate's own checks. It cannot see
+ * an upstream's signatures until the image has been pulled under a `signedBy` rule.
  */
 import type { GatePlanJson } from "../../../shared/api/policies.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import { fingerprintOf } from "../../../shared/policy/fingerprint.ts";
+import {
+  bansIn,
+  demandsNothing,
+  type GateRules,
+  gateRulesFor,
+  hasGates,
+  isGated,
+  warningRulesFor,
+} from "../../../shared/policy/gate-rules.ts";
 import { mayCheckSecurity, type PlanOptions } from "../../../shared/policy/local-plan.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
-import { dayOf, type SecurityRule } from "../../../shared/policy/sections/security.ts";
+import { dayOf } from "../../../shared/policy/sections/security.ts";
+import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
 import { withTimeout } from "../../cluster/runtime/deadline.ts";
-import type { Classifier } from "../../cluster/scanning/classifier.ts";
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { type Images, inKeyOrder } from "../../storage/images/images.ts";
-import type { ManifestName } from "../../storage/images/repository-graph.ts";
+import { type Image, type Images, inKeyOrder } from "../../storage/images/images.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Store } from "../../storage/rows/view.ts";
-import { checkWithPlatforms } from "./gate/check-rules.ts";
+import { type Decision, type EvaluateDeps, evaluate } from "./gate/evaluate.ts";
 import { SIGNATURE_FETCH_MS_MAX } from "./gate/gate.ts";
-import type { SignatureVerifier } from "./gate/signature-verifier.ts";
-import { type Violation, violation } from "./gate/violation.ts";
+import { violation } from "./gate/violation.ts";
 import { winningTags } from "./search/image-names.ts";
 
 const LISTED_MAX = 1_000;
@@ -33,16 +40,17 @@ const SIGNATURES_NOT_FETCHED = violation(
   "the first pull under this rule asks the upstream for signatures",
 );
 
-type PlanGateDeps = Pick<Ports, "clock" | "timers"> & {
-  readonly store: Store;
-  readonly images: Images;
-  readonly policy: Pick<PolicyView, "current">;
-  readonly verifier: SignatureVerifier;
-  readonly classifier: Classifier;
-};
+type PlanGateDeps = Pick<Ports, "clock"> &
+  Omit<EvaluateDeps, "reader"> & {
+    readonly store: Store;
+    readonly images: Images;
+    readonly inUse: Pick<InUseLists, "contents">;
+    readonly policy: Pick<PolicyView, "current">;
+  };
 
-type Check = (rules: readonly SecurityRule[]) => Promise<Violation | undefined>;
+type Check = (rules: GateRules) => Promise<Pick<Decision, "violation" | "inGrace">>;
 type Impact = { readonly outcome: GatePlanJson["images"][number]["outcome"] | "stillBlocked"; readonly reason: string };
+type Comparison = Readonly<Record<"enforced" | "warning" | "active", GateRules>>;
 
 /**
  * Checks the repositories whose rules the draft changes or, if it is the current policy, those with warn-only rules.
@@ -54,23 +62,14 @@ export async function planGate(
   signal: AbortSignal,
   options: PlanOptions = {},
 ): Promise<GatePlanJson | undefined> {
-  const { store, images, policy, clock, timers } = deps;
-  if (draft.security.length === 0) return undefined;
+  const { store, images, policy, timers } = deps;
+  if (!hasGates(draft)) return undefined;
   const current = policy.current();
   const reader = new MetadataReader(store);
   const plan: GatePlanJson = { examined: 0, blocked: 0, warned: 0, undecided: 0, stillBlocked: 0, images: [] };
   let timeoutMs = SIGNATURE_FETCH_MS_MAX;
-  const evaluateImage = async ({ repo, digest }: ManifestName, deadline: AbortSignal): Promise<Impact | undefined> => {
-    const context = { ...deps, images: new ScanReader(reader, repo), day: dayOf(clock.wallMs()) };
-    const activeRules = securityRulesFor(current, repo);
-    const check: Check = async (rules) => {
-      if (rules.length === 0) return undefined;
-      const found = await checkWithPlatforms({ ...context, rules, signal: deadline }, digest);
-      const wereSignaturesSkipped =
-        found?.reason === "unsigned" && activeRules.every(({ signers }) => signers === undefined);
-      return wereSignaturesSkipped && (await context.images.isCached(digest)) ? SIGNATURES_NOT_FETCHED : found;
-    };
-    const impact = await impactOf(check, securityRulesFor(draft, repo), activeRules);
+  const evaluateImage = async (image: Image, deadline: AbortSignal): Promise<Impact | undefined> => {
+    const impact = await impactOn({ ...deps, reader }, image, { draft, current }, deadline);
     if (deadline.aborted) timeoutMs = SHORT_TIMEOUT_MS;
     return impact;
   };
@@ -78,7 +77,7 @@ export async function planGate(
   const isWanted = (repo: RepositoryName): boolean =>
     isAffected(draft, current, repo) && mayCheckSecurity(options, current, repo);
   for await (const page of images.all({ isWanted })) {
-    const outcomes = new Map<ManifestName, Impact | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
+    const outcomes = new Map<Image, Impact | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
     await forEachConcurrently(page, CONCURRENCY, async (image) => {
       signal.throwIfAborted();
       outcomes.set(
@@ -86,45 +85,88 @@ export async function planGate(
         await withTimeout(timers, timeoutMs, async (deadline) => await evaluateImage(image, deadline), signal),
       );
     });
-    for (const [{ repo, digest }, impact] of outcomes) {
+    for (const [image, impact] of outcomes) {
       if (impact === undefined) continue;
       const { outcome, reason } = impact;
       plan[outcome] += 1;
-      if (outcome === "stillBlocked" || plan[outcome] > LISTED_MAX) continue;
-      plan.images.push({ name: repo, digest, tags: await winningTags(reader, repo, digest), outcome, reason });
+      const inUse = listsWith(deps, image);
+      if (outcome === "stillBlocked" || (plan[outcome] > LISTED_MAX && inUse.length === 0)) continue;
+      const { repo, digest } = image;
+      const tags = await winningTags(reader, repo, digest);
+      plan.images.push({ name: repo, digest, tags, outcome, reason, ...(inUse.length > 0 && { inUse }) });
     }
     plan.examined += page.length;
     options.onProgress?.("images", page.length);
   }
+  plan.images.sort((left, right) => Number(right.inUse !== undefined) - Number(left.inUse !== undefined));
   return plan.examined === 0 ? undefined : plan;
 }
 
 function isAffected(draft: Policy, current: Policy, repo: RepositoryName): boolean {
-  const rules = securityRulesFor(draft, repo);
-  if (draft === current) return rules.some(({ isEnforced }) => !isEnforced);
-  return rules.length > 0 && fingerprintOf(rules).hash !== fingerprintOf(securityRulesFor(current, repo)).hash;
+  if (draft === current) return !demandsNothing(warningRulesFor(draft, repo));
+  const hashIn = (policy: Policy): string => fingerprintOf(securityRulesFor(policy, repo), bansIn(policy, repo)).hash;
+  return isGated(draft, repo) && hashIn(draft) !== hashIn(current);
 }
 
-async function impactOf(
-  check: Check,
-  rules: readonly SecurityRule[],
-  activeRules: readonly SecurityRule[],
+function listsWith({ inUse }: PlanGateDeps, { repo, tags, manifests }: Image): string[] {
+  const own = new Set([...tags, ...manifests]);
+  return [...inUse.contents].flatMap(([list, { names }]) =>
+    names.get(repo)?.isDisjointFrom(own) === false ? list : [],
+  );
+}
+
+async function impactOn(
+  deps: PlanGateDeps & EvaluateDeps,
+  { repo, digest }: Image,
+  { draft, current }: Readonly<Record<"draft" | "current", Policy>>,
+  signal: AbortSignal,
 ): Promise<Impact | undefined> {
-  const refusal = await check(rules.filter(({ isEnforced }) => isEnforced));
-  const found = refusal ?? (await check(rules.filter(({ isEnforced }) => !isEnforced)));
-  if (found === undefined) {
-    // The image may pass only because it has not been scanned yet.
-    const byScan = rules.filter((rule) => rule.blockSeverity !== undefined || rule.blocksUnsupported);
-    const missingScan = await check(byScan.map(requiringScan));
-    return missingScan && { outcome: "undecided", reason: missingScan.why };
+  const nowMs = deps.clock.wallMs();
+  const images = new ScanReader(deps.reader, repo);
+  const needsSignatures = securityRulesFor(current, repo).some(({ signers }) => signers !== undefined);
+  const check: Check = async (rules) => {
+    if (demandsNothing(rules)) return { violation: undefined };
+    const decision = await evaluate(deps, { kind: "image", repo, digest }, { ...rules, nowMs }, signal);
+    const wereSkipped =
+      decision.violation?.reason === "unsigned" && !needsSignatures && (await images.isCached(digest));
+    return wereSkipped ? { violation: SIGNATURES_NOT_FETCHED } : decision;
+  };
+  const [enforced, active] = [gateRulesFor(draft, repo, dayOf(nowMs)), gateRulesFor(current, repo, dayOf(nowMs))];
+  const warning = warningRulesFor(draft, repo);
+  const impact = await impactOf(check, { enforced, warning, active });
+  if (impact !== undefined || ![enforced, warning].some(dependsOnScans)) return impact;
+  const missing = await whyUnscanned(images, digest);
+  return missing === undefined ? undefined : { outcome: "undecided", reason: missing };
+}
+
+async function impactOf(check: Check, { enforced, warning, active }: Comparison): Promise<Impact | undefined> {
+  const { violation: refusal, inGrace } = await check(enforced);
+  const found = refusal ?? inGrace ?? (await check(warning)).violation;
+  if (found === undefined) return undefined;
+  if (found.reason === "unverified" || found.scan === "queued") return { outcome: "undecided", reason: found.why };
+  if (refusal === undefined) {
+    const deadline =
+      found.graceEndsMs === undefined ? "" : `; blocked from ${new Date(found.graceEndsMs).toISOString()}`;
+    return { outcome: "warned", reason: found.why + deadline };
   }
-  if (found.reason === "unverified") return { outcome: "undecided", reason: found.why };
-  if (refusal === undefined) return { outcome: "warned", reason: found.why };
-  const earlier = await check(activeRules.filter(({ isEnforced }) => isEnforced));
-  const isNew = earlier === undefined || earlier.reason === "unverified";
+  const earlier = (await check(active)).violation;
+  const isNew = earlier === undefined || earlier.reason === "unverified" || earlier.scan === "queued";
   return { outcome: isNew ? "blocked" : "stillBlocked", reason: found.why };
 }
 
-function requiringScan(rule: SecurityRule): SecurityRule {
-  return { ...rule, blocksUnscanned: true, signers: undefined };
+function dependsOnScans({ rules, bans }: GateRules): boolean {
+  return (
+    bans.vulnerability.size > 0 || rules.some((rule) => rule.blockSeverity !== undefined || rule.blocksUnsupported)
+  );
+}
+
+/** An image may pass only because one of its platforms has no scan result. */
+async function whyUnscanned(images: ScanReader, digest: Image["digest"]): Promise<string | undefined> {
+  for (const leaf of (await images.leavesOf(digest)).filter(({ kind }) => kind === "image")) {
+    const { result, failure } = (await images.verdict(leaf.digest)) ?? {};
+    if (result === undefined) {
+      return failure ? `the scan failed: ${failure.cause}` : "the image has not been scanned yet";
+    }
+  }
+  return undefined;
 }

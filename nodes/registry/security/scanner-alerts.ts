@@ -62,6 +62,7 @@ export class ScannerAlerts {
         severity: "critical",
         kind: GATE_WITHOUT_SCANNER,
         summary: "a security rule needs scans, but no member can scan its images",
+        cause: "those without a scan result are refused, unless the rule has `unscanned: allow`",
         advice: "set `scanner` on a node in a region that may hold them, or remove the rule",
       });
     }
@@ -70,7 +71,7 @@ export class ScannerAlerts {
         severity: "critical",
         kind: "scanner-unreachable",
         summary: `${node} reaches no working scanner, so its gates cannot judge new images`,
-        cause: "by default it serves them unscanned to clients, and not to edges or exports",
+        cause: "it refuses the images that have no scan result, unless their rule has `unscanned: allow`",
         advice: "bring back a node with a scanner, let it accept writes again, or set `scanner` on another",
       });
     }
@@ -80,7 +81,7 @@ export class ScannerAlerts {
         kind: "scanner-failing",
         summary: `the scanner of ${node} does not work`,
         cause: "it lacks Trivy, a vulnerability database or disk space",
-        advice: "look for the cause in its log; gates by default serve an image to clients once its scan has failed",
+        advice: "look for the cause in its log; gates refuse new images until a scan has succeeded",
       });
     }
     if (this.#isDatabaseStale()) {
@@ -114,10 +115,11 @@ export class ScannerAlerts {
   /** Returns `undefined` if no rule needs scans. */
   #stateForGates(): ScannerState | undefined {
     const { policy, firstScans } = this.#deps;
-    const rules = policy.current().security.flat();
-    if (!rules.some(({ blockSeverity, awaitsFirstScan }) => blockSeverity !== undefined || awaitsFirstScan)) {
-      return undefined;
-    }
+    const { security, bans } = policy.current();
+    const needsScans =
+      security.flat().some(({ blockSeverity, awaitsFirstScan }) => blockSeverity !== undefined || awaitsFirstScan) ||
+      bans.some(({ entries }) => entries.some(({ kind }) => kind === "vulnerability"));
+    if (!needsScans) return undefined;
     const repo = this.#unscannable;
     const isGated = repo !== undefined && securityRulesFor(policy.current(), repo).some((rule) => rule.awaitsFirstScan);
     return isGated && firstScans.scannerState(repo) === "none" ? "none" : firstScans.scannerState();

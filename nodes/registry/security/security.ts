@@ -4,10 +4,13 @@ import { type Bound, bind } from "../../../shared/bind.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { ANNOUNCED_BLOCKS } from "../../../shared/security/announced-blocks.ts";
 import { millisecondsOf } from "../../../shared/yaml/fields.ts";
 import type { ImageFeed } from "../../cluster/images/image-feed.ts";
+import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
+import type { NewNode } from "../../cluster/replication/new-node.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import { type AnnouncePauseDeps, announcePause } from "../../cluster/scanning/announce-pause.ts";
 import { BlobContent } from "../../cluster/scanning/blob-content.ts";
@@ -20,7 +23,9 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
+import { BlockWatcher } from "./block-watcher.ts";
 import { describeScan } from "./describe-scan.ts";
+import type { EndingExceptions } from "./ending-exceptions.ts";
 import { Gate } from "./gate/gate.ts";
 import { SignatureVerifier } from "./gate/signature-verifier.ts";
 import { planGate } from "./plan-gate.ts";
@@ -38,6 +43,8 @@ type SecurityDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "scanner"> & 
   readonly membership: Membership;
   readonly paths: FirstScansDeps["paths"];
   readonly watchOutcomes: AnnouncePauseDeps["watchOutcomes"];
+  readonly newNode: NewNode;
+  readonly inUse: InUseLists;
   readonly isRescue: boolean;
   readonly store: Store;
   readonly feed: ImageFeed;
@@ -49,12 +56,20 @@ export class Security {
   readonly gate: Gate;
   readonly firstScans: FirstScans;
   readonly alerts: ScannerAlerts;
+  readonly endingExceptions: EndingExceptions;
   readonly verifier: SignatureVerifier;
   readonly describeScan: Bound<typeof describeScan>;
   readonly requestScan: Bound<typeof requestScan>;
   readonly planGate: Bound<typeof planGate>;
 
-  constructor(deps: SecurityDeps) {
+  static async open(deps: SecurityDeps): Promise<Security> {
+    for await (const { value } of deps.metadata.reader.documents(ANNOUNCED_BLOCKS)) {
+      if (value !== undefined) return new Security(deps, true);
+    }
+    return new Security(deps, false);
+  }
+
+  private constructor(deps: SecurityDeps, hasAnnouncements: boolean) {
     const { config, metadata, pushBlob, transfers, scanner } = deps;
     const content = new BlobContent(transfers);
     const classifier = new Classifier(content);
@@ -68,6 +83,8 @@ export class Security {
     this.describeScan = bind(describeScan, { ...deps, content, classifier, gate: this.gate });
     this.requestScan = bind(requestScan, { ...deps, verdicts });
     this.planGate = bind(planGate, { ...deps, verifier: this.verifier, classifier, images: deps.feed.images });
+    const blocks = new BlockWatcher({ ...deps, verifier: this.verifier, classifier }, hasAnnouncements);
+    this.endingExceptions = blocks.endingExceptions;
     if (config.scanner === undefined) return;
 
     invariant(scanner !== undefined, "a node that is configured to scan has a scanner");

@@ -12,7 +12,7 @@ import { cosignTag } from "../../../shared/oci/cosign-tags.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, Tag } from "../../../shared/oci/reference.ts";
-import type { Policy } from "../../../shared/policy/policy.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { followRuleOf, type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import { endDeferral, markPlatform } from "../../cluster/placement/mark-platform.ts";
@@ -26,6 +26,7 @@ import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { CachedBlocks } from "../blocks/cached-blocks.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
+import { isBanRefusal } from "../security/gate/check-bans.ts";
 import { locationOfTag, recordLookups, wasAbsent } from "./absent-attachments.ts";
 import { type FetchDeps, fetchManifest } from "./fetch-manifest.ts";
 import { digestToServe, isInFollowedRepository, notePulledTag } from "./followed-tags.ts";
@@ -82,6 +83,7 @@ export type CachedManifestsDeps = StoreDeps &
   FetchDeps &
   SharedCallsDeps & {
     readonly clock: Clock;
+    readonly policy: Pick<PolicyView, "onChange">;
     readonly probeMiss: Pick<ProbeMiss, "manifest">;
     readonly residency: Pick<Residency, "expectAllowed">;
   };
@@ -102,6 +104,12 @@ export class CachedManifests {
     this.#deps = deps;
     this.#moves = new TagMoves(deps);
     this.#calls = new SharedCalls(deps);
+    // The end of a ban must take effect at once.
+    deps.policy.onChange(() => {
+      for (const outcomes of [this.#misses, this.#revalidations]) {
+        for (const [key, { failure }] of outcomes.entries().toArray()) if (isBanRefusal(failure)) outcomes.delete(key);
+      }
+    });
   }
 
   /** Returns `undefined` if the tag, whose visible write is `version`, needs revalidation. */
@@ -381,6 +389,7 @@ function stalenessOf({ rule }: UpstreamRepository, { value, failure }: Outcome<F
 function isPermanent(failure: RegistryError | undefined): boolean {
   return (
     failure instanceof QuotaExceededError ||
+    isBanRefusal(failure) ||
     (failure?.cause instanceof UpstreamError && failure.cause.kind === "invalid")
   );
 }

@@ -5,16 +5,19 @@ import { linkValue } from "../../../shared/crdt/sparse.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { checkFieldCount, type Manifest, parseManifest } from "../../../shared/oci/manifest.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import type { HolderCache } from "../../cluster/transfer/holder-cache.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { expectNotBanned } from "../security/gate/check-bans.ts";
 import type { FetchedManifest } from "./store-manifest.ts";
 
 const CONCURRENCY = 16;
 
 export type FetchDeps = {
   readonly metadata: Pick<Metadata, "reader">;
+  readonly policy: Pick<PolicyView, "current">;
   readonly upstreamAccess: UpstreamAccess;
   readonly holderCache: Pick<HolderCache, "prefetchNew">;
 };
@@ -27,6 +30,8 @@ export async function fetchManifest(
   signal: AbortSignal,
 ): Promise<FetchedManifest | undefined> {
   const { metadata, upstreamAccess } = deps;
+  // A banned digest costs no rate-limited request.
+  expectNotBanned(deps.policy.current(), from.repo, { digest });
   const cached = await metadata.reader.manifest(from.repo, digest);
   if (cached !== undefined) {
     const absent = await metadata.reader.absentParts(from.repo, digest);

@@ -93,8 +93,8 @@ export class GateEvidence {
     const failures: RegistryError[] = [];
     const subjects = new Set([digest]);
     for (const subject of subjects) {
-      // The gate reports "unscanned" before it checks signatures, so that reason may hide a missing signature.
-      if (!["unsigned", "unscanned"].includes((await reason()) ?? "")) return undefined;
+      // The gate reports a missing scan before it checks signatures, so that reason may hide a missing signature.
+      if (!["unsigned", "unscanned", "pending"].includes((await reason()) ?? "")) return undefined;
       failures.push(...(await this.fetchSignaturesOf(from, subject)));
       for await (const index of images.indexesOf(subject)) subjects.add(index);
     }

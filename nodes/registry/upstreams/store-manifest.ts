@@ -16,7 +16,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
-import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
+import { isGated } from "../../../shared/policy/gate-rules.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { type UpstreamRepository, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { inheritScanResult } from "../../cluster/scanning/shared-results.ts";
@@ -28,6 +28,7 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
+import { expectNotBanned } from "../security/gate/check-bans.ts";
 import { desiredStateOf } from "./followed-tags.ts";
 
 export type FetchedManifest = {
@@ -66,13 +67,14 @@ export function expectWritable(metadata: Metadata, { rule }: UpstreamRepository)
   );
 }
 
-/** @throws {RegistryError} as a push does for a quota, an immutable tag, or a node that refuses writes. */
+/** @throws {RegistryError} as a push does for a ban, a quota, an immutable tag, or a node that refuses writes. */
 export async function storeManifest(
   { metadata, blobs, policy, quotas, signatures }: StoreDeps,
   { rule, repo }: UpstreamRepository,
   { digest, bytes, manifest, absent, defersBlobs = false }: FetchedManifest,
   move?: TagMove,
 ): Promise<void> {
+  expectNotBanned(policy.current(), repo, { digest, manifest });
   const moves = move === undefined ? [] : [{ kind: "tag", tag: move.tag, to: manifest } as const];
   const expectSignaturesKept = await signatures.prepare(repo, moves);
   using _ = await quotas.reserve({ repo, digest, size: bytes.length, manifest });
@@ -102,7 +104,7 @@ export async function storeManifest(
     if (defersBlobs) {
       if (linked === undefined && manifest.kind === "image") await transaction.putDocument(DEFERRED_IMAGES, name, {});
     } else if (await isDeferred(transaction, repo, digest)) await transaction.deleteDocument(DEFERRED_IMAGES, name);
-    if (securityRulesFor(policy.current(), repo).length > 0) await inheritScanResult(transaction, { repo, digest });
+    if (isGated(policy.current(), repo)) await inheritScanResult(transaction, { repo, digest });
   };
   await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;

@@ -14,6 +14,7 @@ import {
   winnerOf,
 } from "../../../shared/crdt/register.ts";
 import { FLOOR_ACTOR } from "../../../shared/floor/floor.ts";
+import { ANNOUNCED_BLOCKS, type AnnouncedBlock } from "../../../shared/security/announced-blocks.ts";
 import { imageOfVerdict, SCANNER_ACTOR, VERDICTS, type Verdict, verdictOf } from "../../../shared/security/verdict.ts";
 import type { RegistryEvent } from "./event-rows.ts";
 
@@ -45,6 +46,8 @@ export function eventsOf(
 
   const scan = finishedScan(key, before, after);
   if (scan !== undefined) return [event("scan.finished", scan.data, scan.version)];
+  const block = isNewWinner ? newBlock(key, before, after) : undefined;
+  if (block !== undefined) return [event("image.blocked", block)];
   // A scan report is stored as an image, but is not deployable, so it gets no image events.
   if (winner.author.actor === SCANNER_ACTOR) return [];
   // The value is only written again, to stay above the floor.
@@ -74,6 +77,13 @@ export function eventsOf(
 
 function idOf({ dot }: Pick<Version, "dot">): string {
   return `${dot.origin}-${dot.seq}`;
+}
+
+/** Both sides of a partition may announce one block. */
+function newBlock(key: RegisterKey, before: Register, after: Register): AnnouncedBlock | undefined {
+  if (key.kind !== "document" || key.collection !== ANNOUNCED_BLOCKS.name) return undefined;
+  const [last, block] = [before, after].map((register) => documentOf(ANNOUNCED_BLOCKS, "", register).value);
+  return block?.status === last?.status ? undefined : block;
 }
 
 type FinishedScan = { readonly version: Omit<Version, "value">; readonly data: Omit<EventData, "node" | "region"> };

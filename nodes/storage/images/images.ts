@@ -172,7 +172,7 @@ async function affectedRoots(graph: RepositoryGraph, digest: Digest): Promise<re
   return roots;
 }
 
-export function inKeyOrder(names: readonly ManifestName[]): readonly ManifestName[] {
+export function inKeyOrder<Named extends ManifestName>(names: readonly Named[]): readonly Named[] {
   return names.toSorted((left, right) =>
     (left.repo === right.repo ? left.digest < right.digest : left.repo < right.repo) ? -1 : 1,
   );

@@ -46,6 +46,10 @@ export class QueryCache<Result> {
     return this.#entries.get(name)?.answer;
   }
 
+  delete(name: string): void {
+    this.#entries.delete(name);
+  }
+
   /** Returns the cached result, or that of `compute`, which may depend on nothing but the rows and `name`. */
   async get(
     name: string,

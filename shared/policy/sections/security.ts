@@ -1,18 +1,26 @@
 /** The `security` section: which images may be pulled. It has no `tags`, because a pull by digest would bypass them. */
 import { type Static, Type } from "typebox";
 import { SEVERITIES, type Severity } from "../../api/scans.ts";
-import { repositoryGlobField } from "../../glob/glob.ts";
+import { compileGlob, type Glob, repositoryGlobField } from "../../glob/glob.ts";
+import type { RepositoryName } from "../../oci/reference.ts";
 import { type ParsedSigners, parseSigners, SIGNER, type Signers } from "../../security/signers.ts";
 import type { TrustedRoot } from "../../security/trusted-root.ts";
-import { DAY_MS } from "../../units.ts";
+import { DAY_MS, parseDuration } from "../../units.ts";
 import { checkedString, closedObject } from "../../yaml/fields.ts";
 import { parseRule, type Rule } from "../rule.ts";
 
+/** A scan result remembers for this long when a finding appeared. */
+export const GRACE_MS_MAX = 90 * DAY_MS;
+
+export const REASON = Type.Optional(Type.String({ minLength: 1, maxLength: 300, description: "Why, in a few words." }));
+
 const EXCEPTION = closedObject({
   id: Type.String({ minLength: 1, description: "Such as CVE-2024-3094." }),
+  match: Type.Optional(repositoryGlobField()),
   until: Type.Optional(
     checkedString(isDate, "a date such as 2027-06-01", { description: "Last day of the exception, in UTC." }),
   ),
+  reason: REASON,
 });
 
 export const SECURITY_RULE = closedObject({
@@ -20,10 +28,22 @@ export const SECURITY_RULE = closedObject({
   blockSeverity: Type.Optional(
     Type.Enum(SEVERITIES, { description: "Refuse images with a vulnerability of this severity or worse." }),
   ),
+  fixableOnly: Type.Optional(
+    Type.Boolean({ default: false, description: "A vulnerability that is known to have no fix does not block." }),
+  ),
+  grace: Type.Optional(
+    checkedString(
+      (text) => (parseDuration(text) ?? Infinity) <= GRACE_MS_MAX,
+      "a duration of at most 90d, such as 7d",
+      {
+        description: "How long an image that had passed is still served after a scan makes a finding block it.",
+      },
+    ),
+  ),
   unscanned: Type.Optional(
     Type.Enum(["allow", "block"], {
       description:
-        "For images without a successful scan. By default, pulls wait for the first scan, and pass if it has failed.",
+        "For images without a scan result. By default, pulls wait for the first scan, and get 503 until it has succeeded.",
     }),
   ),
   unsupported: Type.Optional(
@@ -39,17 +59,28 @@ export const SECURITY_RULE = closedObject({
   enforce: Type.Optional(Type.Boolean({ default: true, description: "With false, the rule only warns." })),
 });
 
+export type Exception = {
+  /** `undefined` for all the repositories of the rule. */
+  readonly match: Glob | undefined;
+  /** In days since the epoch. */
+  readonly lastDay: number;
+  readonly reason: string | undefined;
+};
+
 export type SecurityRule = Rule & {
   readonly isEnforced: boolean;
   readonly blockSeverity: Severity | undefined;
+  readonly isFixableOnly: boolean;
+  /** 0 without a grace period. */
+  readonly graceMs: number;
   readonly blocksUnscanned: boolean;
-  /** Whether an image is held back while its first scan is pending. */
+  /** Whether an image is held back until it has a scan result. */
   readonly awaitsFirstScan: boolean;
   readonly blocksUnsupported: boolean;
   /** A pusher can make a layer unreadable for the scanner, which must not bypass `unscanned`. */
   readonly blocksPartlyRead: boolean;
-  /** The last day on which each vulnerability is ignored, by its ID in upper case. */
-  readonly exceptions: ReadonlyMap<string, number>;
+  /** By the vulnerability's ID in upper case. */
+  readonly exceptions: ReadonlyMap<string, readonly Exception[]>;
   /** `undefined` if no signature is required. */
   readonly signers: Signers | undefined;
 };
@@ -60,12 +91,17 @@ export function parseSecurityRule(
   trustedRoot: TrustedRoot | undefined,
   parsedSigners: ParsedSigners,
 ): SecurityRule {
+  const isEnforced = rule.enforce !== false;
+  const needsResult = rule.blockSeverity !== undefined || rule.unsupported === "block";
   return {
     ...parseRule(rule, index),
-    isEnforced: rule.enforce !== false,
+    isEnforced,
     blockSeverity: rule.blockSeverity,
+    isFixableOnly: rule.fixableOnly === true,
+    // A rule that only warns does so from the first day.
+    graceMs: isEnforced ? (parseDuration(rule.grace ?? "") ?? 0) : 0,
     blocksUnscanned: rule.unscanned === "block",
-    awaitsFirstScan: rule.unscanned === undefined && (rule.blockSeverity !== undefined || rule.unsupported === "block"),
+    awaitsFirstScan: rule.unscanned === undefined && needsResult,
     blocksUnsupported: rule.unsupported === "block",
     blocksPartlyRead: (rule.unsupported ?? rule.unscanned) === "block",
     exceptions: parseExceptions(rule.ignore ?? []),
@@ -73,13 +109,16 @@ export function parseSecurityRule(
   };
 }
 
-function parseExceptions(written: readonly Static<typeof EXCEPTION>[]): ReadonlyMap<string, number> {
-  const lastDays = new Map<string, number>();
-  for (const { id, until } of written) {
-    const lastDay = until === undefined ? Infinity : dayOf(Date.parse(until));
-    lastDays.set(id.toUpperCase(), Math.max(lastDay, lastDays.get(id.toUpperCase()) ?? lastDay));
+function parseExceptions(written: readonly Static<typeof EXCEPTION>[]): SecurityRule["exceptions"] {
+  const exceptions = new Map<string, Exception[]>();
+  for (const { id, match, until, reason } of written) {
+    exceptions.getOrInsert(id.toUpperCase(), []).push({
+      match: match === undefined ? undefined : compileGlob(match),
+      lastDay: until === undefined ? Infinity : dayOf(Date.parse(until)),
+      reason,
+    });
   }
-  return lastDays;
+  return exceptions;
 }
 
 /** Returns the days since the epoch, in UTC. */
@@ -87,18 +126,24 @@ export function dayOf(wallMs: number): number {
   return Math.floor(wallMs / DAY_MS);
 }
 
-export function isIgnored({ exceptions }: SecurityRule, vulnerability: string, day: number): boolean {
-  return day <= (exceptions.get(vulnerability.toUpperCase()) ?? -Infinity);
+/** Returns, for example, `2027-06-01`. */
+export function formatDay(day: number): string {
+  return new Date(day * DAY_MS).toISOString().slice(0, 10);
 }
 
-/** Marks the findings for which all of a repository's rules have an exception. */
-export function markIgnored<Found extends { readonly id: string }>(
-  findings: readonly Found[],
-  rules: readonly SecurityRule[],
-  day: number,
-): Found[] {
-  const isExcepted = ({ id }: Found): boolean => rules.length > 0 && rules.every((rule) => isIgnored(rule, id, day));
-  return findings.map((finding) => (isExcepted(finding) ? { ...finding, ignored: true } : finding));
+/** Returns the rule's exceptions for the vulnerability that hold in the repository on that day. */
+export function exceptionsFor(
+  { exceptions }: SecurityRule,
+  vulnerability: string,
+  { repo, day }: { readonly repo: RepositoryName; readonly day: number },
+): readonly Exception[] {
+  const all = exceptions.get(vulnerability.toUpperCase()) ?? [];
+  return all.filter(({ match, lastDay }) => day <= lastDay && match?.matches(repo) !== false);
+}
+
+/** An exception that was written before a ban, for every repository or for ever, must not undo it. */
+export function liftsBans({ match, lastDay }: Exception): boolean {
+  return match !== undefined && lastDay !== Infinity;
 }
 
 function isDate(text: string): boolean {

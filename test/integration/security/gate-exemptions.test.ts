@@ -102,5 +102,5 @@ test("a pusher reads a vulnerable manifest, but not its config", needs("trivy"),
   const { headers } = await scanning.as(`Bearer ${await admin.token("repository:app:pull")}`).get(MANIFEST);
 
   expect(await statusesFor(admin)).toEqual([200, 403, 403]);
-  expect(headers["www-authenticate"]).toMatch(/the image has CVE-2099-1 \(critical\)"$/);
+  expect(headers["www-authenticate"]).toMatch(/the image has CVE-2099-1 +\(critical\)"$/);
 });

@@ -125,7 +125,9 @@ describe("in a region without a scanner", needs("trivy"), () => {
   });
 
   test("a plan lists what a gate would block, and with enforce: false every read warns", async () => {
-    expect((await apply(RULE)).err).toContain(`would newly block 1 of 2 images:\n  team/app:v1  ${WHY}`);
+    expect((await apply(RULE)).err).toContain(
+      `would newly block 1 of 2 images:\n  team/app:v1  IN USE by prod: ${WHY}`,
+    );
     expect((await apply({ ...RULE, enforce: false })).err).toMatch(/would warn of 1 of 2.*it only warns/s);
 
     const path = "/v2/team/app/manifests/v1";

@@ -1,4 +1,4 @@
-/** A gate without `unscanned`, and images whose first scan is pending. */
+/** A gate without `unscanned`, and images that have no scan result. */
 import { expect, test } from "vitest";
 import { PULLER } from "../../../cluster-sim/ports/hub-port.ts";
 import type { Puller } from "../../../nodes/registry/security/gate/pull-gate.ts";
@@ -27,6 +27,16 @@ async function gated(rule: Rule) {
 async function pull(member: Member, digest: Digest, puller: Puller = {}): Promise<unknown> {
   const reference = parseReference(digest);
   return await outcomeOf(member.run(async ({ pullManifest }) => await pullManifest.run(REPO, reference, puller)));
+}
+
+async function refusalAt(member: Member, digest: Digest, puller: Puller = {}): Promise<unknown> {
+  return await member
+    .run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference(digest), puller))
+    .catch((cause: unknown) => cause);
+}
+
+function heldBack(cause: string) {
+  return { status: 503, message: expect.stringMatching(new RegExp(`${cause}.*unscanned: allow`)) };
 }
 
 async function pullLayer(member: Member, version = "1"): Promise<unknown> {
@@ -65,16 +75,19 @@ test.each<[Rule, string]>([
   expect(scanner.read).toEqual([]);
 });
 
-test("a failed scan ends the wait, and the image passes", async () => {
-  const { scanner, ap } = await gated({ blockSeverity: "high" });
+test("an image whose scan has failed is refused with the cause, until its rule allows it", async () => {
+  const { cluster, scanner, ap } = await gated({ blockSeverity: "high" });
   scanner.isBroken = true;
   const digest = await pushImage(ap);
 
+  expect(await refusalAt(ap, digest)).toMatchObject(heldBack("its scan failed: out of memory"));
+  expect([await pull(ap, digest, FOLLOWER), await pullLayer(ap)]).toEqual(["unscanned", "pending"]);
+  expect(await scanAt(ap, digest)).toMatchObject({ status: "failed", gate: { blocked: true } });
+  await cluster.apply({ security: [{ match: "prod/**", blockSeverity: "high", unscanned: "allow" }] });
   expect([await pull(ap, digest), await pull(ap, digest, FOLLOWER)]).toEqual(["allowed", "allowed"]);
-  expect(await scanAt(ap, digest)).toMatchObject({ status: "failed" });
 });
 
-test.each(["holder", "database"])("a scan that fails for want of %s lets clients in, but no copy", async (want) => {
+test.each(["holder", "database"])("a scan that fails for want of %s lets nobody in", async (want) => {
   const { cluster, world, scanner, eu, ap } = await gated({ blockSeverity: "high" });
   await cluster.apply({
     security: [{ match: "prod/**", blockSeverity: "high" }],
@@ -90,7 +103,7 @@ test.each(["holder", "database"])("a scan that fails for want of %s lets clients
 
   expect(await scanAt(eu, digest)).toMatchObject({ status: "failed" });
   expect([await pull(eu, digest), await pull(eu, digest, FOLLOWER), await pull(eu, digest, CACHE)]).toEqual([
-    "allowed",
+    "pending",
     "unscanned",
     "unscanned",
   ]);
@@ -100,7 +113,7 @@ test.each(["holder", "database"])("a scan that fails for want of %s lets clients
   expect(await pull(eu, digest, FOLLOWER)).toBe("vulnerable");
 });
 
-test("an edge and an export wait through an outage of the database, until the image itself fails the scan", async () => {
+test("an edge and an export wait through an outage of the database, and through a failed scan", async () => {
   const { cluster, world, scanner, ap } = await gated({ blockSeverity: "high" });
   const security = [{ match: "prod/**", blockSeverity: "high" }] as const;
   await cluster.apply({ security: [...security], exports: [{ match: "prod/**", to: TO }] });
@@ -111,9 +124,11 @@ test("an edge and an export wait through an outage of the database, until the im
   await world.runFor(20_000);
 
   for (const member of [ap, edge]) expect(await statusAt(member)).toMatchObject({ state: "behind", behind: 1 });
-  expect([tagsAt(cluster), await pullLayer(ap)]).toEqual([{}, "allowed"]);
   Object.assign(scanner, { hasDatabase: true, isBroken: true });
   await world.runFor(15_000);
+  expect([tagsAt(cluster), await pullLayer(ap)]).toEqual([{}, "pending"]);
+  Object.assign(scanner, { isBroken: false, severity: "LOW" });
+  await world.runFor(60_000);
   for (const member of [ap, edge]) expect(await statusAt(member)).toMatchObject({ state: "current" });
   expect(tagsAt(cluster)).toEqual({ "mirror/prod/app:v1": digest });
 });
@@ -130,13 +145,14 @@ test.each([false, true])("a download of the database delays no first scan; after
   expect(await pull(eu, await pushImage(eu))).toBe("vulnerable");
 });
 
-test("a scanner that cannot write counts as unreachable: clients are served, and copies wait", async () => {
+test("a scanner that cannot write counts as unreachable", async () => {
   const { world, eu, ap } = await gated({ blockSeverity: "high" });
   const { writeGate } = eu.parts.storage.metadata;
   writeGate.hold("identity", "it has not asked yet");
   const digest = await pushImage(ap);
 
-  expect([await pull(ap, digest), await pull(ap, digest, FOLLOWER)]).toEqual(["allowed", "unscanned"]);
+  expect(await refusalAt(ap, digest)).toMatchObject(heldBack("reaches no working scanner"));
+  expect(await pull(ap, digest, FOLLOWER)).toBe("unscanned");
   expect(ap.node.operations.clusterView.report().alerts).toMatchObject([{ kind: "scanner-unreachable" }]);
   writeGate.lift("identity");
   await world.runFor(40_000);
@@ -204,14 +220,13 @@ test("while the scanner is busy, a client gets 503, and an edge is told to come 
   await stallScanner(eu, scanner, 100_000);
   await world.runFor(6_000);
   const digest = await pushImage(ap);
-  const refusal = async (puller: Puller) =>
-    await ap
-      .run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference(digest), puller))
-      .catch((cause: unknown) => cause);
 
-  expect(await refusal({})).toMatchObject({ status: 503, detail: { reason: "pending" } });
+  expect(await refusalAt(ap, digest)).toMatchObject({ status: 503, detail: { reason: "pending" } });
   for (const edge of [FOLLOWER, CACHE]) {
-    expect(await refusal(edge)).toMatchObject({ status: 403, detail: { reason: "unscanned", isPending: true } });
+    expect(await refusalAt(ap, digest, edge)).toMatchObject({
+      status: 403,
+      detail: { reason: "unscanned", isPending: true },
+    });
   }
   expect((await scanAt(ap, digest)).gate).toMatchObject({ blocked: false, isWaiting: true });
   expect(
@@ -219,15 +234,18 @@ test("while the scanner is busy, a client gets 503, and an edge is told to come 
   ).toMatchObject({ blocked: expect.stringContaining("first scan") });
 });
 
-test("a region that is cut off from the scanner serves its clients, but no edge, even after a restart", async () => {
+test("a region that is cut off from the scanner serves only the images that have a result, even after a restart", async () => {
   const { cluster, world, ap } = await gated({ blockSeverity: "critical" });
+  const scanned = await pushImage(ap, "2");
+  await world.runFor(3 * SCAN_MS);
   cluster.isolate(ap);
   await ap.stop();
   await ap.start();
   await world.runFor(60_000);
   const digest = await pushImage(ap);
 
-  expect([await pull(ap, digest), await pullLayer(ap)]).toEqual(["allowed", "allowed"]);
+  expect([await pull(ap, digest), await pullLayer(ap)]).toEqual(["pending", "pending"]);
+  expect([await pull(ap, scanned), await pullLayer(ap, "2")]).toEqual(["allowed", "allowed"]);
   expect([await pull(ap, digest, FOLLOWER), await pull(ap, digest, CACHE)]).toEqual(["unscanned", "unscanned"]);
   expect(ap.node.operations.pullManifest.getCached(REPO, parseReference(digest), FOLLOWER)).toBeUndefined();
   cluster.healAll();
@@ -235,18 +253,22 @@ test("a region that is cut off from the scanner serves its clients, but no edge,
   expect(await pull(ap, digest, FOLLOWER)).toBe("allowed");
 });
 
-test("edges wait for a dead scanner until it is evicted", async () => {
+test("neither a stopped scanner nor its eviction opens the gate", async () => {
   const { world, eu, ap } = await gated({ blockSeverity: "high" });
   await eu.stop();
-  await world.runFor(120_000);
+  await world.runFor(1_000);
   const digest = await pushImage(ap);
 
-  expect([await pull(ap, digest), await pull(ap, digest, FOLLOWER)]).toEqual(["allowed", "unscanned"]);
+  expect([await pull(ap, digest), await pull(ap, digest, FOLLOWER)]).toEqual(["pending", "unscanned"]);
   await ap.run(async () => await ap.parts.members.membership.setEvicted(eu.name, true));
-  expect(await pull(ap, digest, FOLLOWER)).toBe("allowed");
+  expect(await refusalAt(ap, digest)).toMatchObject(heldBack("no member that may hold it has a scanner"));
+  expect(await pull(ap, digest, FOLLOWER)).toBe("unscanned");
+  const text = JSON.stringify({ security: [{ match: "prod/**", blockSeverity: "high", unscanned: "allow" }] });
+  await ap.run(async ({ applyPolicy }) => await applyPolicy.run({ text, actor: "ada" }));
+  expect(await pull(ap, digest)).toBe("allowed");
 });
 
-test("an index waits for all its platforms, but signatures, artifacts and external images do not wait", async () => {
+test("an index waits for all its platforms, signatures and artifacts do not wait, and external images are refused", async () => {
   const { world, scanner, eu, ap } = await gated({ blockSeverity: "critical" });
   const [one, two] = [alpineWithMusl("1"), alpineWithMusl("2")];
   await push(ap, one);
@@ -260,7 +282,8 @@ test("an index waits for all its platforms, but signatures, artifacts and extern
   const external = await push(ap, [index([hosted]), []]);
 
   for (const digest of [list, platform]) expect(await pull(ap, digest, FOLLOWER)).toBe("unscanned");
-  for (const digest of [parseDigest(one[0].digest), signature, sbom, external]) {
+  expect(await pull(ap, external)).toBe("unscanned");
+  for (const digest of [parseDigest(one[0].digest), signature, sbom]) {
     expect([await pull(ap, digest, FOLLOWER), await pull(ap, digest)]).toEqual(["allowed", "allowed"]);
   }
 });

@@ -26,6 +26,24 @@ test("an exception holds through its last day, and then a cached decision ends w
   expect((await scanAt(eu, digest)).gate?.reason).toContain("CVE-2099-1 (high)");
 });
 
+test("a stopped scanner opens no gate, and closes none for an image that has a result", async () => {
+  const cluster = await SimCluster.start(["eu-1", "eu-2"]);
+  const other = cluster.at("eu-2");
+  await addScanner(cluster, "eu-1");
+  await cluster.apply({ security: [{ match: "**", blockSeverity: "critical" }] });
+  const scanned = await pushImage(other);
+  await cluster.world.runFor(2 * SCAN_MS);
+  await cluster.at("eu-1").stop();
+  const pull = async (digest: string) =>
+    await other.run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference(digest)));
+
+  await expect(pull(await pushImage(other, "2"))).rejects.toMatchObject({
+    status: 503,
+    message: expect.stringMatching(/reaches no working scanner.*unscanned: allow/),
+  });
+  expect(await pull(scanned)).toMatchObject({ digest: scanned });
+});
+
 test("a signature that is out of reach blocks only until the cut heals, and is then kept", async () => {
   const [cluster, signer] = [await SimCluster.start(THREE), new Signer()];
   const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];

@@ -34,6 +34,8 @@ test("restarts, an outage of the database and edits of the policy read no more v
     const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
     const scanner = await addScanner(cluster, "eu-1");
     await addScanner(cluster, "us-1");
+    const gate = { match: "**", blockSeverity: "high" } as const;
+    await cluster.apply({ security: [gate] });
     await pushImages(cluster, count);
     await cluster.world.runFor(30_000);
     eu.rowsRead.take();
@@ -44,7 +46,7 @@ test("restarts, an outage of the database and edits of the policy read no more v
       await member.start();
       await cluster.world.runFor(5_000);
     }
-    await cluster.apply({ security: [{ match: "**", blockSeverity: "high" }] });
+    await cluster.apply({ security: [{ ...gate, match: "dev/**" }, gate] });
     await cluster.world.runFor(2_000);
     return eu.rowsRead.take().byLetter["e"];
   };

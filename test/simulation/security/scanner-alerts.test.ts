@@ -45,14 +45,15 @@ test("a node alerts while it reaches no scanner, whose absence does not prevent 
   expect([alertsAt(eu), alertsAt(ap)]).toEqual([[], []]);
 });
 
-test("a gated repository that a never rule keeps from every scanner is served, and alerts", async () => {
+test("a gated repository that a never rule keeps from every scanner is refused, and alerts", async () => {
   const cluster = await SimCluster.start(["eu-1", "ap-1"]);
   const eu = cluster.at("eu-1");
   await addScanner(cluster, "ap-1");
   await cluster.apply({ security: [RULE], replication: [{ match: "prod/**", regions: { ap: "never" } }] });
   const reference = parseReference(await pushImage(eu));
-  await eu.run(async ({ pullManifest }) => await pullManifest.run(REPO, reference, { isFollowing: true }));
+  const pulling = eu.run(async ({ pullManifest }) => await pullManifest.run(REPO, reference));
 
+  await expect(pulling).rejects.toMatchObject({ status: 503 });
   expect(alertsAt(eu)).toEqual(["gate-without-scanner"]);
   await cluster.apply({ security: [RULE] });
   expect(alertsAt(eu)).toEqual([]);

@@ -19,6 +19,9 @@ export class SimScanner implements Scanner {
   readonly read: Digest[] = [];
   readonly gaps: ScanGap[] = [];
   severity = "HIGH";
+  /** By ID, the fields of a finding in Trivy's report that differ. `null` withdraws it. */
+  readonly #revised = new Map<string, object | null>();
+  #revisions = 0;
   refreshMs = 0;
   rescanMs = 0;
   hasDatabase = true;
@@ -31,10 +34,17 @@ export class SimScanner implements Scanner {
     this.#timers = timers;
   }
 
+  /** Makes a newer database. */
+  publish(id: string, fields: { Severity?: string; FixedVersion?: string } | null = {}): void {
+    if (!this.advisories.includes(id)) this.advisories.push(id);
+    this.#revised.set(id, fields);
+    this.#revisions += 1;
+  }
+
   async refreshDatabase(signal: AbortSignal): Promise<number> {
     await this.#timers.sleep(this.refreshMs, signal);
     if (!this.hasDatabase) throw new Error("the server is down");
-    this.storedMs = this.advisories.length;
+    this.storedMs = this.advisories.length + this.#revisions;
     return this.storedMs;
   }
 
@@ -62,7 +72,9 @@ export class SimScanner implements Scanner {
 
   #report(): SbomScan {
     if (this.isBroken) throw new Error("out of memory");
-    const found = this.advisories.map((id) => ({ VulnerabilityID: id, Severity: this.severity }));
+    const found = this.advisories
+      .filter((id) => this.#revised.get(id) !== null)
+      .map((id) => ({ VulnerabilityID: id, Severity: this.severity, ...this.#revised.get(id) }));
     const report = Buffer.from(JSON.stringify({ SchemaVersion: 2, Results: [{ Vulnerabilities: found }] }));
     return { report, gaps: [...this.gaps] };
   }

@@ -85,7 +85,7 @@ test("a later verdict reaches a copy that no scanner may read, and does not name
     security: [{ match: REPO, blockSeverity: "high" }],
   });
   await push(ap, IMAGE);
-  expect((await scanAt(ap, DIGEST)).gate).toEqual({ blocked: false });
+  expect((await scanAt(ap, DIGEST)).gate?.reason).toContain("no member that may hold it has a scanner");
   await pushAndScan(PRIVATE);
 
   const scan = await scanAt(ap, DIGEST);

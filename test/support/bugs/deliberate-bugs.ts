@@ -12,6 +12,7 @@ import { BUCKET_BUGS } from "./bucket-bugs.ts";
 import { DRILL_BUGS } from "./drill-bugs.ts";
 import { EDGE_BUGS } from "./edge-bugs.ts";
 import { FLOOR_BUGS } from "./floor-bugs.ts";
+import { GATE_BUGS } from "./gate-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
 import { PULL_BUGS } from "./pull-bugs.ts";
 import { REGION_BUGS } from "./region-bugs.ts";
@@ -760,6 +761,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   ...RELEASE_BUGS,
   ...UPSTREAM_BUGS,
   ...EDGE_BUGS,
+  ...GATE_BUGS,
   ...PULL_BUGS,
   ...REGION_BUGS,
   ...BUCKET_BUGS,

@@ -98,9 +98,9 @@ export const EDGE_BUGS = [
   },
   {
     name: "let edges and exports copy an image before its first scan",
-    file: "nodes/registry/security/gate/gate.ts",
-    correct: "return pending.unverified ?? SCAN_PENDING;",
-    wrong: "return violation;",
+    file: "nodes/registry/security/gate/check-rules.ts",
+    correct: "if (failure === undefined) return SCAN_QUEUED;",
+    wrong: "if (failure === undefined) return undefined;",
     breaks: "no copy precedes its scan",
     scenario,
     seed: 5,

@@ -37,7 +37,8 @@ describe("a manifest", () => {
   test.for([
     [NO_HIGH, "clean", "allowed"],
     [NO_HIGH, "vulnerable", "vulnerable"],
-    [NO_HIGH, "fails", "allowed"],
+    [NO_HIGH, "fails", "pending"],
+    [{ ...NO_HIGH, unscanned: "allow" }, "fails", "allowed"],
     [{ blockSeverity: "critical" }, "vulnerable", "allowed"],
     [{ unscanned: "block" }, "fails", "unscanned"],
   ] as const)("under %j, with a scan that is %s, is %s, like its layer and index", async ([rule, scan, outcome]) => {

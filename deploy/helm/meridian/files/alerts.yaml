@@ -257,6 +257,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Images of the list {{ $labels.list }} that the registry does not have: {{ $value }}. meridian status names the list."
+      - alert: MeridianInUseImageBlocked
+        expr: min by (list, digest) (meridian_in_use_block_timestamp_seconds) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The security policy refuses {{ $labels.digest }}, which is in use. meridian in-use {{ $labels.list }} names it."
+      - alert: MeridianInUseImageInGrace
+        expr: min by (list, digest) (meridian_in_use_block_timestamp_seconds) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "From {{ $value | humanizeTimestamp }}, the security policy refuses {{ $labels.digest }}, which is in use. meridian in-use {{ $labels.list }} names it."
 
   # Every node of a hub lists all edges, and one that is partitioned has old reports.
   - name: meridian-edges

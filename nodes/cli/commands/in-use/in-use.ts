@@ -1,6 +1,7 @@
 import { IN_USE_API, type InUseListJson, type InUseReportedJson } from "../../../../shared/api/in-use.ts";
 import { formatAge, pluralize } from "../../../../shared/format.ts";
 import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
+import { describeBlock } from "../../../../shared/status/in-use-text.ts";
 import { parsePlatform } from "../../images/platform.ts";
 import {
   type CliCommand,
@@ -122,6 +123,9 @@ function listsText(lists: readonly InUseListJson[], problems: readonly string[])
   const alerts = [
     ...silent.map(({ list }) => `${list} is no longer reported; it keeps its images, and all that were pulled since`),
     ...denials,
+    ...lists.flatMap(({ list, blocked = [] }) =>
+      blocked.map((one) => `${one.image} of ${list} is ${describeBlock(one)}`),
+    ),
     ...problems,
   ];
   return formatTable(LIST_COLUMNS, rows) + formatLines(alerts.map((alert) => `! ${alert}`));

@@ -19,6 +19,7 @@ import {
   describeEstimate,
   describeExport,
   describeFollow,
+  describeGateImpact,
   describeRelease,
   describeWholeImages,
   GATE_HEADINGS,
@@ -161,12 +162,15 @@ function gateText(plan: GatePlanJson): string {
   const lines = plan.blocked === 0 ? [`security would newly block none of ${all}`] : [];
   for (const outcome of GATE_OUTCOMES.filter((one) => plan[one] > 0)) {
     lines.push(`! security ${GATE_HEADINGS[outcome]} ${plan[outcome]} of ${all}:`);
-    const listed = plan.images.filter((image) => image.outcome === outcome).slice(0, GATE_LINES_MAX);
-    for (const { name, digest, tags, reason } of listed) {
-      lines.push(`  ${name}${tags.length === 0 ? `@${digest}` : `:${tags.join(", ")}`}  ${reason}`);
+    const listed = plan.images
+      .filter((image) => image.outcome === outcome)
+      .filter(({ inUse }, at) => inUse !== undefined || at < GATE_LINES_MAX);
+    for (const image of listed) {
+      const { name, digest, tags } = image;
+      lines.push(`  ${name}${tags.length === 0 ? `@${digest}` : `:${tags.join(", ")}`}  ${describeGateImpact(image)}`);
     }
-    if (plan[outcome] > GATE_LINES_MAX) {
-      lines.push(`  and ${plan[outcome] - GATE_LINES_MAX} more; --format json lists up to 1,000`);
+    if (plan[outcome] > listed.length) {
+      lines.push(`  and ${plan[outcome] - listed.length} more; --format json lists up to 1,000`);
     }
   }
   if (plan.stillBlocked > 0) lines.push(`security would go on blocking ${pluralize(plan.stillBlocked, "image")}`);

@@ -74,6 +74,12 @@ async function search(options: SearchOptions, session: Session): Promise<void> {
       hint,
     });
   }
+  // A script takes 0 for "not affected".
+  const isExamined = searchWarnings(value).length === 0 && lists?.some(({ isSilent }) => isSilent) !== true;
+  if (value.images.length === 0 && !isExamined) {
+    const what = "nothing was found, but not every image could be examined";
+    throw new CliError({ exitCode: EXIT.partial, what, hint: "the warnings say why; --match searches fewer images" });
+  }
 }
 
 /** @throws {CliError} if no list has an image, because an empty answer would look like good news. */

@@ -1,9 +1,10 @@
 /**
- * Evaluates the policy's security rules for a manifest or a blob. A manifest's `kind` is only what it claims to be; the
+ * Evaluates the policy's security rules and bans for a manifest or a blob. A manifest's `kind` is only what it claims to be; the
  * classifier reads its content to confirm that. "Leaves" are the non-index manifests at or below a manifest.
  */
 import { isSupported } from "../../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
+import type { GateRules } from "../../../../shared/policy/gate-rules.ts";
 import type { SecurityRule } from "../../../../shared/policy/sections/security.ts";
 import { type BuildCache, buildCacheOf } from "../../../../shared/security/build-cache.ts";
 import { EMPTY_JSON } from "../../../../shared/security/content-kind.ts";
@@ -14,16 +15,20 @@ import {
   type LeafManifest,
   type ManifestWithKind,
 } from "../../../cluster/scanning/scan-reader.ts";
+import { digestViolation } from "./check-bans.ts";
+import { coverageViolation, type Objection, objectionsTo, violationFor } from "./check-findings.ts";
 import { checkSignatures, type SignatureSource } from "./check-signatures.ts";
-import { SCAN_PENDING, scanViolation, type Violation, violation } from "./violation.ts";
+import { isRejectedForContent, SCAN_QUEUED, scanHindered, type Violation, violation } from "./violation.ts";
 
-export type CheckContext = SignatureSource & {
-  readonly classifier: Classifier;
-  readonly rules: readonly SecurityRule[];
-  readonly day: number;
-  /** If given, a pending first scan is a violation of the rules that await one, and its image is added here. */
-  readonly pending?: { readonly includes: (verdict: Verdict | undefined) => boolean; readonly images: Set<Digest> };
-};
+export type CheckContext = SignatureSource &
+  GateRules & {
+    readonly classifier: Classifier;
+    readonly nowMs: number;
+    /** Collects the images that are held back, and whose first scan has not ended. */
+    readonly awaited: Set<Digest>;
+    /** Collects the violations that pass because they are in their grace period. */
+    readonly inGrace: Violation[];
+  };
 
 type Check = (manifest: Digest) => Promise<Violation | undefined>;
 /** `caches` lists the manifests that reference the blob if all are BuildKit caches, and is empty otherwise. */
@@ -39,15 +44,30 @@ const UNSIGNED_CACHE: Violation = {
 
 /** An index is blocked if any of its images is. Non-images are exempt, which is checked only after a violation. */
 export async function checkManifest(context: CheckContext, digest: Digest): Promise<Violation | undefined> {
+  const banned = await checkDigests(context, digest);
+  if (banned !== undefined || context.rules.length + context.bans.vulnerability.size === 0) return banned;
   const leaves = await context.images.leavesOf(digest);
   return await checkLeaves(context, digest, leaves).catch(unreadableViolation);
 }
 
 /** Like `checkManifest`, but also rejects an upstream's index of which only some cached platforms are blocked. */
 export async function checkWithPlatforms(context: CheckContext, digest: Digest): Promise<Violation | undefined> {
-  if (!(await context.images.isCached(digest))) return await checkManifest(context, digest);
+  const found = await checkManifest(context, digest);
+  if ((found !== undefined && isRejectedForContent(found)) || !(await context.images.isCached(digest))) return found;
   const platforms = (await context.images.leavesOf(digest)).filter(({ kind }) => kind === "image");
-  return (await checkScans(context, platforms).catch(unreadableViolation)) ?? (await checkManifest(context, digest));
+  return (await checkScans(context, platforms).catch(unreadableViolation)) ?? found;
+}
+
+/** Looks for a banned digest in the manifest, and in all below it. */
+async function checkDigests(context: CheckContext, root: Digest): Promise<Violation | undefined> {
+  const digests = new Set(context.bans.digest.size === 0 ? [] : [root]);
+  for (const digest of digests) {
+    const manifest = await context.images.manifest(digest);
+    const found = digestViolation(context, { digest, manifest });
+    if (found !== undefined) return found;
+    if (manifest?.kind === "index") for (const entry of manifest.entries.filter(isSupported)) digests.add(entry.digest);
+  }
+  return undefined;
 }
 
 async function checkLeaves(
@@ -75,29 +95,42 @@ async function checkFetchedPlatforms(
     : undefined;
 }
 
+/** A finding or a gap in any leaf comes before a missing result, which time may mend. */
 async function checkScans(context: CheckContext, leaves: readonly LeafManifest[]): Promise<Violation | undefined> {
-  const { images, classifier, rules, day } = context;
-  let isPending = false;
+  const { images, classifier, rules, awaited, inGrace } = context;
+  const objections: Objection[] = [];
+  const others: Violation[] = [];
   for (const leaf of leaves) {
     const verdict = await images.verdict(leaf.digest);
-    if (verdict?.result === undefined && isListedAttestation(leaf, leaves)) continue;
-    const [found] = rules.flatMap((rule) => scanViolation(rule, verdict, day) ?? []);
-    if (context.pending?.includes(verdict) === true && (await noteIfAwaited(context, leaf))) isPending = true;
-    if (found !== undefined && (await classifier.isImage(context, leaf))) return found;
+    const result = verdict?.result;
+    if (result === undefined && isListedAttestation(leaf, leaves)) continue;
+    const toLeaf = result === undefined ? [] : objectionsTo(result, { ...context, repo: images.repo });
+    const found = rules.flatMap(
+      (rule) => (result === undefined ? missingResult(rule, leaf, verdict) : coverageViolation(rule, result)) ?? [],
+    );
+    if (toLeaf.length + found.length === 0 || !(await classifier.isImage(context, leaf))) continue;
+    objections.push(...toLeaf);
+    others.push(...found);
+    if (found.includes(SCAN_QUEUED)) awaited.add(leaf.digest);
   }
-  return isPending ? SCAN_PENDING : undefined;
+  const forFindings = violationFor(objections);
+  if (forFindings !== undefined && forFindings.graceEndsMs === undefined) return forFindings;
+  if (forFindings !== undefined) inGrace.push(forFindings);
+  return others.find(({ reason }) => reason !== "pending") ?? others.find(({ scan }) => scan !== "queued") ?? others[0];
 }
 
-/** Returns whether a leaf without a verdict is held back. It stays in `pending` if it cannot be classified. */
-async function noteIfAwaited(context: CheckContext, leaf: LeafManifest): Promise<boolean> {
-  const { pending, rules, classifier } = context;
-  // An index counts as a leaf if it lists images that are hosted elsewhere. Those are never scanned.
-  const isScannable = leaf.manifest?.kind !== "index";
-  if (pending === undefined || !isScannable || !rules.some(({ awaitsFirstScan }) => awaitsFirstScan)) return false;
-  pending.images.add(leaf.digest);
-  const isImage = await classifier.isImage(context, leaf);
-  if (!isImage) pending.images.delete(leaf.digest);
-  return isImage;
+function missingResult(rule: SecurityRule, leaf: LeafManifest, { failure }: Verdict = {}): Violation | undefined {
+  // A failed scan must not pass a rule that would block a partial scan.
+  if (rule.blocksUnscanned || (rule.blocksUnsupported && failure !== undefined)) {
+    return violation("unscanned", failure ? `the scan failed: ${failure.cause}` : "the image has not been scanned yet");
+  }
+  if (!rule.awaitsFirstScan) return undefined;
+  // An index counts as a leaf if it lists images that are hosted elsewhere.
+  if (leaf.manifest?.kind === "index") {
+    return violation("unscanned", "it lists images that are hosted elsewhere, and so cannot be scanned");
+  }
+  if (failure === undefined) return SCAN_QUEUED;
+  return scanHindered(failure.isTransient === true ? "delayed" : "stalled", `its scan failed: ${failure.cause}`);
 }
 
 async function checkSigned(
@@ -126,6 +159,7 @@ export async function checkBlob(context: CheckContext, blob: Digest): Promise<Vi
   for (const digest of new Set(layers.filter(isSupported).map((layer) => layer.digest))) {
     const { found: blocked } = await checkByParents(context, check, digest);
     if (blocked === undefined || blocked.isBuildCache === true) continue;
+    if (blocked.reason === "pending") return blocked;
     return violation(blocked.reason, `the build cache has the blocked layer ${digest}: ${blocked.why}`);
   }
   return found;
@@ -137,6 +171,8 @@ export async function checkBlob(context: CheckContext, blob: Digest): Promise<Vi
  */
 async function checkByParents(context: CheckContext, check: Check, blob: Digest): Promise<BlobCheck> {
   if (blob === EMPTY_JSON) return PASSED;
+  const banned = digestViolation(context, { digest: blob });
+  if (banned !== undefined) return { found: banned, caches: [] };
   const violations: Violation[] = [];
   const passes = async (manifest: Digest): Promise<boolean> => {
     const found = await check(manifest);
@@ -150,6 +186,8 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
     else if (await passes(parent.digest)) return PASSED;
   }
   if (violations.length === 0 && others.length > 0) violations.push(...(await checkAsForeignLayer(context, blob)));
+  // A ban alone must not make an unrelated artifact depend on reading its blobs.
+  if (violations.length === 0 && context.rules.length === 0 && !(await isAnyBanned(check, others))) return PASSED;
   const deciding =
     violations.length === 0
       ? await selectDecidingParents(context, blob, others).catch(unreadableViolation)
@@ -160,8 +198,16 @@ async function checkByParents(context: CheckContext, check: Check, blob: Digest)
   if (caches.length > 0 && violations.every(({ reason }) => reason === "unsigned")) {
     return { found: UNSIGNED_CACHE, caches };
   }
-  const found = violations.find(({ reason }) => reason === "unverified") ?? violations[0];
+  const found = violations.find(({ reason }) => reason === "unverified" || reason === "pending") ?? violations[0];
   return { found: found ?? checkUnreferenced(context.rules), caches: [] };
+}
+
+/** A build cache counts too, because it may share a layer with a banned image. */
+async function isAnyBanned(check: Check, parents: readonly ManifestWithKind[]): Promise<boolean> {
+  for (const { digest, manifest } of parents) {
+    if (buildCacheOf(manifest) !== undefined || (await check(digest)) !== undefined) return true;
+  }
+  return false;
 }
 
 /** Selects the parent manifests that decide access to a blob that is in no image. */

@@ -1,54 +1,58 @@
 /**
- * Enforces the policy's `security` section on the reads of clients. Each node decides by itself, from replicated
+ * Decides whether an image may be served, by the policy's `security` and `bans` sections. Clients, edges, exports,
+ * caches, `wait`, `in-use` and the console all get their answer here. Each node decides by itself, from replicated
  * metadata. A cached decision is invalidated by a change of the store rows that it read, of the date (vulnerability
- * exceptions expire), of that section, or of a `never` rule, which can make a signature unreachable.
+ * exceptions expire) or of the rules, and by the end of a grace period.
  *
- * Whether a pending first scan holds an image back also depends on the members, so that is decided outside the cache.
+ * No decision depends on which members are up. They only explain why an image has no scan result yet.
  */
 
+import { LRUCache } from "lru-cache";
 import { singleFlight } from "../../../../shared/collections/single-flight.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
-import { securityRulesFor } from "../../../../shared/policy/evaluate.ts";
-import { fingerprintOf } from "../../../../shared/policy/fingerprint.ts";
+import {
+  demandsNothing,
+  type GateRules,
+  gateFingerprint,
+  gateRulesFor,
+  hasGates,
+  warningRulesFor,
+  withoutWaiting,
+} from "../../../../shared/policy/gate-rules.ts";
 import { expectPolicyKnown, type Policy, type PolicyView } from "../../../../shared/policy/policy.ts";
-import { dayOf, type SecurityRule } from "../../../../shared/policy/sections/security.ts";
-import { isFirstScanPending, isUnjudged } from "../../../../shared/security/verdict.ts";
+import { dayOf } from "../../../../shared/policy/sections/security.ts";
 import { withTimeout } from "../../../cluster/runtime/deadline.ts";
 import type { Classifier } from "../../../cluster/scanning/classifier.ts";
 import type { FirstScans } from "../../../cluster/scanning/first-scans.ts";
-import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import { QueryCache } from "../../../storage/reader/query-cache.ts";
 import type { RowSource } from "../../../storage/rows/view.ts";
-import { type CheckContext, checkBlob, checkManifest } from "./check-rules.ts";
+import { type Decision, evaluate, type Read } from "./evaluate.ts";
 import type { SignatureVerifier } from "./signature-verifier.ts";
-import { pendingRefusalForCopy, refusalOf, SCAN_PENDING, type Violation, warningOf } from "./violation.ts";
+import { type Recipient, refusalOf, scanHindered, type Violation, warningOf } from "./violation.ts";
 
-/** `warning` evaluates the rules with `enforce: false` separately, so that they cannot weaken the enforced ones. */
-const CHECKS = { manifest: checkManifest, blob: checkBlob, warning: checkManifest };
 /** The cache also holds the keys of the rows that were read, which for a blocked base layer are those of many images. */
 const CACHE = { bytesMax: 32 * 1024 * 1024, bytesOf: ({ manifestsRead }: Decision) => 512 * (1 + manifestsRead) };
+/** For the rules by repository. A repository's entry has up to one item for each ban. */
+const SELECTED_ITEMS_MAX = 200_000;
 export const SIGNATURE_FETCH_MS_MAX = 10_000;
 /** The timeout for checking unenforced rules, which must not delay a pull for long. */
 const WARNING_TIMEOUT_MS = 2_000;
 
-type CheckKind = keyof typeof CHECKS;
+/** `warning` checks a manifest by the rules with `enforce: false`. */
+type CheckKind = Read["kind"] | "warning";
 export type CheckRequest = { readonly kind: CheckKind; readonly repo: RepositoryName; readonly digest: Digest };
-/** A `copy` goes to another registry, which keeps serving it whatever a scan finds later. */
-export type Recipient = "client" | "copy";
-type Decision = {
-  /** The outcome if no scan is awaited. */
-  readonly violation: Violation | undefined;
-  /**
-   * Set if a copy must wait for a scan. A client waits only for those of `images`, which have not failed yet.
-   * `unverified` is set if it is not certain that they are images.
-   */
-  readonly pending?: { readonly images: readonly Digest[]; readonly unverified: Violation | undefined };
-  readonly manifestsRead: number;
+
+/** What the decisions of one policy on one day share. */
+type Epoch = {
+  readonly policy: Policy;
+  readonly day: number;
+  readonly key: string;
+  readonly byRepository: LRUCache<RepositoryName, Readonly<Record<"enforced" | "warning", GateRules>>>;
 };
 
-const PASSED: Decision = { violation: undefined, manifestsRead: 0 };
+const PASSED: Decision = { violation: undefined, awaited: [], manifestsRead: 0 };
 
 type GateDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly rows: RowSource;
@@ -56,7 +60,9 @@ type GateDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly verifier: SignatureVerifier;
   readonly classifier: Classifier;
   readonly firstScans: FirstScans;
-  /** Called when an image passes unjudged, because no node can scan its repository. */
+  /** Nothing can be scanned in rescue mode, and the policy cannot be changed, so no image is held back. */
+  readonly isRescue: boolean;
+  /** Called when an image is held back, and no node can scan its repository. */
   readonly onUnscannable: (repo: RepositoryName) => void;
 };
 
@@ -64,8 +70,7 @@ export class Gate {
   readonly #deps: GateDeps;
   readonly #decisions: QueryCache<Decision>;
   readonly #running = new Map<string, Promise<Decision>>();
-  readonly #hasWarnings = new WeakMap<Policy, boolean>();
-  readonly #fingerprints = new WeakMap<Policy, string>();
+  #epoch: Epoch | undefined;
 
   constructor(deps: GateDeps) {
     this.#deps = deps;
@@ -74,55 +79,38 @@ export class Gate {
 
   /** Answers synchronously from the cache. `false` may mean unknown, so call `check` then. */
   isKnownToPass(kind: CheckKind, repo: RepositoryName, digest: Digest): boolean {
-    const policy = this.#deps.policy.current();
-    if (policy.security.length === 0) return !policy.isUnknown;
-    const decision = this.#decisions.peek(this.#keyOf(kind, repo, digest));
-    if (decision === undefined) return rulesFor(kind, policy, repo).length === 0;
-    return decision.violation === undefined && decision.pending === undefined;
+    const decision = this.#known({ kind, repo, digest });
+    return decision !== undefined && decision.violation === undefined;
   }
 
-  /**
-   * A pending first scan holds back a client only while a scanner is reachable, so that a region that is cut off can
-   * release. It holds back a copy while any member has a scanner, even after transient failures, and then comes before
-   * any other violation, from which the caller might be exempt.
-   */
-  async check(
-    kind: CheckKind,
-    repo: RepositoryName,
-    digest: Digest,
-    recipient: Recipient = "client",
-  ): Promise<Violation | undefined> {
-    const { violation, pending } = await this.#decision({ kind, repo, digest });
-    if (pending === undefined) return violation;
-    const scanner = this.#deps.firstScans.scannerState(repo);
-    if (scanner === "none") {
-      this.#deps.onUnscannable(repo);
-      return violation;
-    }
-    if (recipient === "copy") return pending.unverified ?? SCAN_PENDING;
-    return violation ?? (scanner === "reachable" && pending.images.length > 0 ? SCAN_PENDING : undefined);
+  /** Returns why the read is refused. For `warning`, returns what to warn of: also a block that is still to come. */
+  async check(kind: CheckKind, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
+    const coming = kind === "warning" ? await this.comingBlock("manifest", repo, digest) : undefined;
+    const found = coming ?? (await this.#decision({ kind, repo, digest })).violation;
+    return found?.reason === "pending" ? this.#explainPending(repo, found) : found;
+  }
+
+  /** Returns the violation for which a read that passes now will be refused when its grace period ends. */
+  async comingBlock(kind: CheckKind, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
+    const { violation, inGrace } = await this.#decision({ kind, repo, digest });
+    return violation === undefined ? inGrace : undefined;
   }
 
   /** Like `check`, but first waits up to `waitMs` for pending first scans, which it moves to the front. */
-  async checkAfterScan(request: CheckRequest, waitMs: number, recipient?: Recipient): Promise<Violation | undefined> {
+  async checkAfterScan(request: CheckRequest, waitMs: number): Promise<Violation | undefined> {
     const { kind, repo, digest } = request;
-    const pendingImages = async (): Promise<readonly Digest[]> => {
-      const { violation, pending } = await this.#decision(request);
-      return violation === undefined ? (pending?.images ?? []) : [];
-    };
-    await this.#deps.firstScans.waitFor(repo, pendingImages, waitMs);
-    return await this.check(kind, repo, digest, recipient);
+    await this.#deps.firstScans.waitFor(repo, async () => (await this.#decision(request)).awaited, waitMs);
+    return await this.check(kind, repo, digest);
   }
 
   /** Like `check` for a warning, but synchronous. Returns `undefined` on a cache miss. */
-  cachedWarning(repo: RepositoryName, digest: Digest): Decision | undefined {
-    const policy = this.#deps.policy.current();
-    if (!this.#hasWarnings.getOrInsertComputed(policy, hasWarnings)) return PASSED;
-    const decision = this.#decisions.peek(this.#keyOf("warning", repo, digest));
-    return decision ?? (rulesFor("warning", policy, repo).length === 0 ? PASSED : undefined);
+  cachedWarning(repo: RepositoryName, digest: Digest): Pick<Decision, "violation"> | undefined {
+    const enforced = this.#known({ kind: "manifest", repo, digest });
+    if (enforced?.inGrace !== undefined && enforced.violation === undefined) return { violation: enforced.inGrace };
+    return enforced && this.#known({ kind: "warning", repo, digest });
   }
 
-  /** Counts a violation of an unenforced rule, and returns the warning for the client. */
+  /** Counts a violation that is not enforced yet, and returns the warning for the client. */
   warn(violation: Violation | undefined): string | undefined {
     if (violation === undefined) return undefined;
     this.#deps.telemetry.count("meridian_gate_warnings_total", { reason: violation.reason });
@@ -130,82 +118,92 @@ export class Gate {
   }
 
   /** @throws {RegistryError} `DENIED`, or `UNAVAILABLE` if the signature is unreachable or a client's scan is pending. */
-  enforce(violation: Violation | undefined, recipient: Recipient = "client"): void {
+  enforce(violation: Violation | undefined, recipient?: Recipient): void {
     if (violation === undefined) return;
     this.#deps.telemetry.count("meridian_gate_refusals_total", { reason: violation.reason });
-    throw violation.reason === "pending" && recipient === "copy" ? pendingRefusalForCopy() : refusalOf(violation);
+    throw refusalOf(violation, recipient);
+  }
+
+  #explainPending(repo: RepositoryName, pending: Violation): Violation {
+    const state = this.#deps.firstScans.scannerState(repo);
+    if (state === "none") {
+      this.#deps.onUnscannable(repo);
+      return scanHindered("stalled", "no member that may hold it has a scanner");
+    }
+    const isCutOff = state === "unreachable" && pending.scan === "queued";
+    return isCutOff ? scanHindered("delayed", "this node reaches no working scanner") : pending;
+  }
+
+  #known(request: CheckRequest): Decision | undefined {
+    const policy = this.#deps.policy.current();
+    if (!hasGates(policy)) return policy.isUnknown ? undefined : PASSED;
+    const nowMs = this.#deps.clock.wallMs();
+    const epoch = this.#epochOf(policy, nowMs);
+    if (demandsNothing(this.#rulesFor(epoch, request))) return PASSED;
+    const key = keyOf(epoch, request);
+    const decision = this.#decisions.peek(key);
+    if (nowMs < (decision?.inGrace?.graceEndsMs ?? Infinity)) return decision;
+    this.#decisions.delete(key);
+    return undefined;
   }
 
   /** Concurrent callers share one check. */
   async #decision(request: CheckRequest): Promise<Decision> {
-    const { kind, repo, digest } = request;
     const policy = this.#deps.policy.current();
     expectPolicyKnown(policy);
-    const rules = rulesFor(kind, policy, repo);
-    if (rules.length === 0) return PASSED;
-
-    const key = this.#keyOf(kind, repo, digest);
-    const known = this.#decisions.peek(key);
+    const known = this.#known(request);
     if (known !== undefined) return known;
+
+    const epoch = this.#epochOf(policy, this.#deps.clock.wallMs());
+    const key = keyOf(epoch, request);
     // Do not reuse a check in flight, which may predate a write. Wait for it: a still valid decision gets cached.
     const earlier = this.#running.has(key) ? await this.#running.get(key) : undefined;
-    if (earlier !== undefined && isUnverified(earlier)) return earlier;
-    return await singleFlight(this.#running, key, () => this.#decide(key, rules, request));
+    if (earlier?.violation?.reason === "unverified") return earlier;
+    return await singleFlight(this.#running, key, () => this.#decide(key, this.#rulesFor(epoch, request), request));
   }
 
-  async #decide(key: string, rules: readonly SecurityRule[], request: CheckRequest): Promise<Decision> {
-    const { verifier, classifier, clock, timers } = this.#deps;
+  async #decide(key: string, rules: GateRules, { kind, repo, digest }: CheckRequest): Promise<Decision> {
+    const { clock, timers } = this.#deps;
+    const read = { kind: kind === "warning" ? "manifest" : kind, repo, digest };
     let decision = PASSED;
     const cached = await this.#decisions.get(key, async (reader) => {
-      const images = new ScanReader(reader, request.repo);
-      const context = { images, verifier, classifier, timers, rules, day: dayOf(clock.wallMs()) };
       decision = await withTimeout(
         timers,
-        request.kind === "warning" ? WARNING_TIMEOUT_MS : SIGNATURE_FETCH_MS_MAX,
-        async (signal) => await evaluate({ ...context, signal }, request),
+        kind === "warning" ? WARNING_TIMEOUT_MS : SIGNATURE_FETCH_MS_MAX,
+        async (signal) => await evaluate({ ...this.#deps, reader }, read, { ...rules, nowMs: clock.wallMs() }, signal),
       );
       // Do not cache "unverified": no row would invalidate it when the signature's holder is reachable again.
-      return isUnverified(decision) ? undefined : decision;
+      return decision.violation?.reason === "unverified" ? undefined : decision;
     });
     return cached ?? decision;
   }
 
-  #keyOf(kind: CheckKind, repo: RepositoryName, digest: Digest): string {
-    const rules = this.#fingerprints.getOrInsertComputed(
-      this.#deps.policy.current(),
-      ({ neverRules, security }) => fingerprintOf(neverRules, ...security).hash,
-    );
-    return `${rules} ${dayOf(this.#deps.clock.wallMs())} ${kind} ${repo}@${digest}`;
+  #epochOf(policy: Policy, nowMs: number): Epoch {
+    const day = dayOf(nowMs);
+    if (this.#epoch?.policy !== policy || this.#epoch.day !== day) {
+      const byRepository: Epoch["byRepository"] = new LRUCache({
+        maxSize: SELECTED_ITEMS_MAX,
+        sizeCalculation: ({ enforced: { bans } }) => 10 + bans.vulnerability.size + bans.digest.size,
+      });
+      this.#epoch = { policy, day, key: `${gateFingerprint(policy).hash} ${day}`, byRepository };
+    }
+    return this.#epoch;
+  }
+
+  #rulesFor({ policy, day, byRepository }: Epoch, { kind, repo }: CheckRequest): GateRules {
+    let selected = byRepository.get(repo);
+    if (selected === undefined) {
+      const enforced = gateRulesFor(policy, repo, day);
+      selected = {
+        enforced: this.#deps.isRescue ? withoutWaiting(enforced) : enforced,
+        warning: warningRulesFor(policy, repo),
+      };
+      byRepository.set(repo, selected);
+    }
+    return kind === "warning" ? selected.warning : selected.enforced;
   }
 }
 
-/** Evaluates the rules for a copy. Only if that meets an unjudged image, also for a client, and without awaiting scans. */
-async function evaluate(context: CheckContext, { kind, digest }: CheckRequest): Promise<Decision> {
-  const forCopy = { includes: isUnjudged, images: new Set<Digest>() };
-  const found = await CHECKS[kind](kind === "warning" ? context : { ...context, pending: forCopy }, digest);
-  if (found === undefined || forCopy.images.size === 0) {
-    return { violation: found, manifestsRead: context.images.manifestsRead };
-  }
-  const forClient = { includes: isFirstScanPending, images: new Set<Digest>() };
-  const holdsClient = (await CHECKS[kind]({ ...context, pending: forClient }, digest)) !== undefined;
-  return {
-    violation: await CHECKS[kind](context, digest),
-    pending: {
-      images: holdsClient ? [...forClient.images] : [],
-      unverified: found.reason === "unverified" ? found : undefined,
-    },
-    manifestsRead: context.images.manifestsRead,
-  };
-}
-
-function isUnverified({ violation, pending }: Decision): boolean {
-  return violation?.reason === "unverified" || pending?.unverified !== undefined;
-}
-
-function rulesFor(kind: CheckKind, policy: Policy, repo: RepositoryName): readonly SecurityRule[] {
-  return securityRulesFor(policy, repo).filter(({ isEnforced }) => isEnforced !== (kind === "warning"));
-}
-
-function hasWarnings({ security }: Policy): boolean {
-  return security.flat().some(({ isEnforced }) => !isEnforced);
+function keyOf({ key }: Epoch, { kind, repo, digest }: CheckRequest): string {
+  return `${key} ${kind} ${repo}@${digest}`;
 }

@@ -6,7 +6,7 @@
  *
  * With accounts off, every client has write permission, so some part of each blocked image must stay refused.
  *
- * While a first scan is pending, the same callers read the manifest and the config at once, so that a pipeline can sign
+ * While an image has no scan result, the same callers read the manifest and the config at once, so that a pipeline can sign
  * and tag what it has just pushed. Everybody waits for the layers.
  */
 
@@ -23,8 +23,8 @@ import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import type { Residency } from "../../../cluster/transfer/residency.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 import type { UpstreamBlocks } from "../../blocks/upstream-blocks.ts";
-import type { CheckRequest, Gate, Recipient } from "./gate.ts";
-import type { Violation } from "./violation.ts";
+import type { CheckRequest, Gate } from "./gate.ts";
+import { isRejectedForContent, type Recipient, type Violation } from "./violation.ts";
 
 /** For a read without a deadline of its own. */
 const SCAN_WAIT_MS = 20_000;
@@ -77,7 +77,7 @@ export class PullGate {
     if (this.#isRescueAdmin(caller)) return;
     using _ = puller.trace?.enter("gate");
     this.#deps.upstreamBlocks.expectManifest(repo, digest, puller);
-    let violation = await this.#deps.gate.check("manifest", repo, digest, recipientOf(puller));
+    let violation = await this.#deps.gate.check("manifest", repo, digest);
     if (violation?.reason === "pending") {
       if (this.#skipsScanOfManifest(repo, puller)) return;
       violation = await this.#checkAfterScan({ kind: "manifest", repo, digest }, puller);
@@ -88,8 +88,8 @@ export class PullGate {
     }
     if (violation === undefined) return;
     onBlocked?.();
-    const hasExemptions = isLookup || this.#deps.accounts.phase !== "off" || !isRejectedByScan(violation);
-    this.#refuseUnless(hasExemptions ? ["push", "delete"] : [], caller, repo, violation);
+    const hasExemptions = isLookup || this.#deps.accounts.phase !== "off" || !isRejectedForContent(violation);
+    this.#refuseUnless(hasExemptions ? ["push", "delete"] : [], puller, repo, violation);
   }
 
   /** @throws {RegistryError} as `expectManifest` does. */
@@ -107,8 +107,8 @@ export class PullGate {
     const hasExemptions =
       violation.isBuildCache === true
         ? this.#deps.accounts.phase !== "off"
-        : !isRejectedByScan(violation) && (await this.#isExemptConfig(repo, digest));
-    this.#refuseUnless(hasExemptions ? ["push"] : [], caller, repo, violation);
+        : !isRejectedForContent(violation) && (await this.#isExemptConfig(repo, digest));
+    this.#refuseUnless(hasExemptions ? ["push"] : [], puller, repo, violation);
   }
 
   #skipsScanOfManifest(repo: RepositoryName, puller: Puller): boolean {
@@ -116,7 +116,8 @@ export class PullGate {
     if (recipientOf(puller) === "copy") return false;
     // A cache's HEAD is followed by a GET unless it has the image.
     if (isManifestOnly || (isHead && isCaching)) return true;
-    return this.#deps.accounts.phase === "off" ? isLookup : this.#isPusher(repo, caller);
+    if (this.#deps.accounts.phase === "off") return isLookup;
+    return this.#isPusher(repo, caller) || caller?.hasPermission("delete", repo) === true;
   }
 
   /** Ignores the token's scope: a challenge would fail the pulls of clients that do not answer it. */
@@ -133,7 +134,7 @@ export class PullGate {
       deadline?.leftMs ?? SCAN_WAIT_MS,
       isCaching ? CACHE_SCAN_WAIT_MS : Number.POSITIVE_INFINITY,
     );
-    const violation = await gate.checkAfterScan(request, isFollowing ? 0 : waitMs, recipient);
+    const violation = await gate.checkAfterScan(request, isFollowing ? 0 : waitMs);
     if (violation?.reason === "pending") this.#enforce(request.repo, violation, recipient);
     return violation;
   }
@@ -143,23 +144,19 @@ export class PullGate {
     return this.#deps.isRescue && caller?.hasAdminAccount() === true;
   }
 
-  #refuseUnless(
-    rights: readonly Permission[],
-    caller: Caller | undefined,
-    repo: RepositoryName,
-    violation: Violation,
-  ): void {
+  #refuseUnless(rights: readonly Permission[], puller: Puller, repo: RepositoryName, violation: Violation): void {
+    const { caller } = puller;
     if (rights.some((right) => caller?.may(right, repo) === true)) return;
     // cosign, crane and podman read with a token for `pull`, and ask for more only when they are challenged.
     for (const right of rights) caller?.requireScope(right, repo, violation.message);
-    this.#enforce(repo, violation);
+    this.#enforce(repo, violation, recipientOf(puller));
   }
 
   /**
    * A `never` region cannot read the signatures and configs that the gate needs, and will refuse the layers whatever a
    * scan finds. So it gives that refusal instead of a 503, which would look like an outage.
    */
-  #enforce(repo: RepositoryName, violation: Violation, recipient?: Recipient): void {
+  #enforce(repo: RepositoryName, violation: Violation, recipient: Recipient): void {
     if (violation.reason === "unverified" || violation.reason === "pending") this.#deps.residency.expectAllowed(repo);
     this.#deps.gate.enforce(violation, recipient);
   }
@@ -192,9 +189,4 @@ export class PullGate {
 
 function recipientOf({ isFollowing = false, isCaching = false, isHead = false }: Puller): Recipient {
   return (isFollowing || isCaching) && !isHead ? "copy" : "client";
-}
-
-/** Such an image gets fewer exemptions: signing cannot unblock it, and a runtime may already have its layers. */
-function isRejectedByScan({ reason }: Violation): boolean {
-  return reason === "vulnerable" || reason === "unsupported";
 }

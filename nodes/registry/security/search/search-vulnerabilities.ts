@@ -7,9 +7,9 @@ import type {
 } from "../../../../shared/api/vulnerabilities.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
-import { securityRulesFor } from "../../../../shared/policy/evaluate.ts";
+import { markIgnored } from "../../../../shared/policy/gate-rules.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
-import { dayOf, markIgnored } from "../../../../shared/policy/sections/security.ts";
+import { dayOf } from "../../../../shared/policy/sections/security.ts";
 import { askLastPulls, type LastPulls, type LastPullsDeps } from "../../../cluster/pulls/last-pulls.ts";
 import { type FindingQuery, matches, mayMatch } from "../../../cluster/scanning/finding-filter.ts";
 import { ENTRY_FLAGS } from "../../../cluster/scanning/index-entries.ts";
@@ -132,7 +132,7 @@ export class SearchVulnerabilities {
     const shown = findings.slice(0, SHOWN_FINDINGS_MAX);
     return {
       ...(await imageNames(metadata.reader, images, image.digest)),
-      findings: markIgnored(shown, securityRulesFor(policy.current(), image.repo), dayOf(clock.wallMs())),
+      findings: markIgnored(shown, policy.current(), { repo: image.repo, day: dayOf(clock.wallMs()) }),
       moreFindings: findings.length - shown.length,
       scannedAt: new Date(result.atMs).toISOString(),
     };
