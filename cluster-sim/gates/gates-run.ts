@@ -1,5 +1,5 @@
 /**
- * One run of the scenario `gates`. Two of four nodes scan, with databases that change, under a gate with a grace period
+ * One run of the scenario `gates`. One or two of four nodes scan, with databases that change, under a gate with a grace period
  * and bans that are edited at any node. No node may serve an image that its own rows block, or postpone a deadline. After
  * the faults all nodes decide alike, and each block has been announced.
  */
@@ -38,6 +38,7 @@ export class GatesRun {
   readonly #prng: Prng;
   readonly #advisories: Advisories;
   readonly #images = new Map<string, Pushed>();
+  readonly #stopped = new Set<NodeHost>();
   /** By node, digest and vulnerability. */
   readonly #deadlines = new Map<string, string>();
 
@@ -48,7 +49,7 @@ export class GatesRun {
     this.#prng = world.prngFor("gates");
     this.#advisories = new Advisories(world.prngFor("advisories"));
     this.#hosts = this.#run.createCluster({ scannerOn: (timers, node) => this.#advisories.scannerOf(node, timers) });
-    for (const host of this.#hosts.slice(0, 2)) host.configure({ scanner: SCANNER });
+    for (const host of this.#hosts.slice(0, this.#prng.integer(1, 2))) host.configure({ scanner: SCANNER });
   }
 
   mistake(what: string, cause: unknown): void {
@@ -91,7 +92,12 @@ export class GatesRun {
         return;
       case "heal":
         this.#advisories.broken.delete(node);
-        return this.#run.heal(host);
+        this.#run.heal(host);
+        return await (this.#stopped.delete(host) ? host.start() : undefined);
+      case "stop-scanner":
+        if (this.#hosts.indexOf(host) > 1) return;
+        await host.stop();
+        return void this.#stopped.add(host);
       case "crash":
         host.kill("power");
         return await host.start();
@@ -139,10 +145,13 @@ export class GatesRun {
     this.#images.set(`${repo}@${digest}`, { repo, digest, number });
   }
 
-  /** The rows may change during the pull, so it is wrong only if they block the image before and after it. */
-  async #pull(host: NodeHost, image: Pushed): Promise<void> {
+  /**
+   * The rows may change during the pull, so it is wrong only if they block the image before and after it. A pull in a
+   * grace period is repeated at its end.
+   */
+  async #pull(host: NodeHost, image: Pushed, repeats = true): Promise<void> {
     const { repo, digest, number } = image;
-    await host.ask(async (node) => {
+    const endsAt = await host.ask(async (node) => {
       const startMs = this.#clock.wallMs();
       const before = whyRefused(host, digest, startMs, this.#advisories);
       const { gateWarning = "" } = await node.operations.pullManifest.run(repo, parseReference(digest));
@@ -155,7 +164,11 @@ export class GatesRun {
       );
       const [, deadline, id] = /from (\S+): the image has (\S+)/.exec(gateWarning) ?? [];
       if (deadline !== undefined) this.#judgeDeadline(`${host.name}: v${number} with ${id}`, deadline);
+      return deadline;
     });
+    if (endsAt === undefined || !repeats) return;
+    await this.#run.deps.world.delay(Math.max(0, Date.parse(endsAt) - this.#clock.wallMs()) + 1);
+    await this.#pull(host, image, false);
   }
 
   #judgeDeadline(subject: string, deadline: string): void {

@@ -6,7 +6,7 @@ import type { NodeHost } from "../host/node-host.ts";
 import { documentRowOf, registerInRow } from "../model/oracle.ts";
 import type { Advisories } from "./advisories.ts";
 
-export const GRACE_MS = 8_000;
+export const GRACE_MS = 6_000;
 export const REPOSITORIES = ["prod/app", "prod/copy"] as const;
 
 /** Returns why the node must refuse the image at that time. Of concurrent results, any one may count. */

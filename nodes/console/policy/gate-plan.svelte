@@ -25,11 +25,10 @@
     open={listed.length <= EXPANDED_IMAGES_MAX || listed[0]?.inUse !== undefined}
   >
     <summary>Security {heading} {plan[outcome]} of {all}</summary>
-    {#each listed as image}
-      {@const { name, digest, tags } = image}
+    {#each listed as { name, digest, tags, ...impact }}
       <p>
         <code>{name}{tags.length > 0 ? `:${tags.join(", ")}` : `@${shorten(digest)}`}</code> –
-        {describeGateImpact(image)}
+        {describeGateImpact(impact)}
       </p>
     {/each}
     {#if plan[outcome] > listed.length}
