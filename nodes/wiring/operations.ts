@@ -153,7 +153,7 @@ function basicOperations(parts: Parts) {
   const counters = { ...transfers, reader, region: metadata.self.region, map: parts.placement.map };
   const sessions = allowedUploads(countUploads(pushes.track(storage.uploads), counters), { names, unnamed, quotas });
   const uploads = { ...sessions, finish: visibleInRegion(parts.region, sessions.finish) };
-  const mountDeps = { ...storage, policy, residency, gate, pushes, quotas, askPeers, ...parts.earlyCopy };
+  const mountDeps = { ...storage, policy, residency, pushes, quotas, askPeers, ...parts.earlyCopy };
   const rows = metadata.rowSource();
   const held = new LocalBlobSizes({ rows, lost: blobs.lost });
   const { demand } = parts;
@@ -186,7 +186,10 @@ function basicOperations(parts: Parts) {
     pullBlob,
     serveDeltas: new ServeDeltas({ reader, policy, residency, gate: pullGate, deltaCache: parts.deltaCache, isRescue }),
     pushBlob: bind(pushBlob, { uploads }),
-    mountBlob: visibleInRegion(parts.region, bind(mountBlob, mountDeps)),
+    mountBlob: visibleInRegion(
+      parts.region,
+      bind(mountBlob, { ...mountDeps, gate: parts.upstreamBlocks.before(gate) }),
+    ),
     uploads,
     /** Enforces `never` rules for a client's region, and on requests that this node only forwards. */
     residency,

@@ -497,14 +497,14 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const askPeers = new AskPeers({ ...core, pins: blobs.pins, self: metadata.self });
   const addWins = new AddWinsRepair({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...core, verifier: security.verifier });
-  const clusterView = createClusterView(lower, security);
+  const upstreamBlocks = await UpstreamBlocks.open(core);
+  const clusterView = createClusterView({ ...lower, upstreamBlocks }, security);
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView, serveBlobs };
   const blobUsers = { prefixLocks: await PrefixLocks.open(core), unfinished, placement, addWins, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...blobUsers, audit: lower.audit, config, feed, evictionWindow });
   const cacheDeps = { ...core, fetchBlob, residency, holderCache, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(cacheDeps, policy.current().upstreams);
-  const upstreamBlocks = await UpstreamBlocks.open(core);
   const followDeps = {
     ...cacheDeps,
     pulls,
@@ -520,7 +520,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !isRescue;
   const upstreamCache = new UpstreamCache({ ...cacheDeps, upstreamBlocks, gate, firstScans });
   const { manifests: cachedManifests, evidence } = upstreamCache;
-  const exportSources = { feed, transfers, gate, cachedManifests, evidence, startCatchUp };
+  const exportSources = { feed, transfers, gate: upstreamBlocks.before(gate), cachedManifests, evidence, startCatchUp };
   sync.add(new Exports({ ...core, ...exportSources, isRescue, exportTargets: ports.exportTargets }));
   return {
     ...lower,
@@ -547,7 +547,10 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   };
 }
 
-function createClusterView(lower: ReturnType<typeof withDeltas>, { gate, alerts }: Security): ClusterView {
+function createClusterView(
+  lower: ReturnType<typeof withDeltas> & { readonly upstreamBlocks: UpstreamBlocks },
+  { gate, alerts }: Security,
+): ClusterView {
   const { config, ports, runtime, members, core, ownInfo, transfers, upstreamAccess, sync, events, pulls } = lower;
   const { replicate, newNode, impairments, isolation, pushes, watchDisk, watchOutcomes, placement } = lower;
   const healthSources = { newNode, impairments, isolation, watchDisk, watchOutcomes, dialability: lower.dialability };
@@ -570,7 +573,7 @@ function createClusterView(lower: ReturnType<typeof withDeltas>, { gate, alerts 
     serveBlobs: transfers.serveBlobs,
     lateEvents: new LateEvents(runtime),
     ownInfo,
-    gate,
+    gate: lower.upstreamBlocks.before(gate),
   });
 }
 

@@ -15,7 +15,6 @@ import type { LinkedBlob } from "../../storage/uploads/uploads.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import { expectPushable } from "../policy/upstream-prefixes.ts";
-import type { Gate } from "../security/gate/gate.ts";
 import { linkStateOf } from "./blob-link-state.ts";
 
 export type MountBlobRequest = {
@@ -35,7 +34,7 @@ export type MountBlobDeps = {
   readonly policy: Pick<PolicyView, "current">;
   readonly blobs: Pick<Blobs, "lost" | "pins">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed" | "isBarredFor">;
-  readonly gate: Pick<Gate, "check">;
+  readonly gate: { check(part: "blob", repo: RepositoryName, digest: Digest): Promise<object | undefined> };
   readonly pushes: Pick<ActivePushes, "noteMounted">;
   readonly offerUploads: Pick<OfferUploads, "onMounted">;
   readonly quotas: Pick<Quotas, "allowsMount">;

@@ -24,6 +24,10 @@ type Deps = Pick<Ports, "telemetry"> & { readonly metadata: Metadata; readonly p
 
 type Puller = { readonly caller?: Caller; readonly isLookup?: boolean; readonly onBlocked?: () => void };
 
+type Checker<Rest extends unknown[], Violation> = {
+  check(part: "manifest" | "blob", repo: RepositoryName, digest: Digest, ...rest: Rest): Promise<Violation | undefined>;
+};
+
 export class UpstreamBlocks {
   readonly #deps: Deps;
   readonly #byRepository = new Map<string, Map<Digest, StoredBlock>>();
@@ -66,22 +70,23 @@ export class UpstreamBlocks {
     throw refusalOf(block);
   }
 
-  /**
-   * As at the gate, a blob passes if any image with it does, and other manifests count only for a blob that is in no image.
-   * @throws {RegistryError} `DENIED`
-   */
+  /** @throws {RegistryError} `DENIED` */
   async expectBlob(repo: RepositoryName, digest: Digest): Promise<void> {
-    if (this.isKnownToPass("blob", repo, digest) || digest === EMPTY_JSON) return;
-    const ofImages: StoredBlock[] = [];
-    const ofOthers: (StoredBlock | undefined)[] = [];
-    for await (const parent of new ScanReader(this.#deps.metadata.reader, repo).parentsOf(digest)) {
-      const block = this.of(repo, parent.digest);
-      if (parent.kind !== "image") ofOthers.push(block);
-      else if (block === undefined) return;
-      else ofImages.push(block);
-    }
-    const block = ofImages[0] ?? (ofOthers.includes(undefined) ? undefined : ofOthers[0]);
+    const block = await this.#ofBlob(repo, digest);
     if (block !== undefined) throw refusalOf(block);
+  }
+
+  /** Returns the gate with these blocks in front of it, for the readers that `PullGate` does not cover. */
+  before<Rest extends unknown[], Violation>(
+    gate: Checker<Rest, Violation>,
+  ): Checker<Rest, Violation | { readonly reason: "upstream"; readonly message: string }> {
+    return {
+      check: async (part, repo, digest, ...rest) => {
+        const block = part === "blob" ? await this.#ofBlob(repo, digest) : this.of(repo, digest);
+        if (block === undefined) return await gate.check(part, repo, digest, ...rest);
+        return { reason: "upstream", message: refusalOf(block).message };
+      },
+    };
   }
 
   /** Stores the upstream's verdicts: `undefined` ends a block. Only what was copied from the upstream can be blocked. */
@@ -111,6 +116,20 @@ export class UpstreamBlocks {
       const what = block === undefined ? "an upstream's block has ended" : "an upstream has blocked an image";
       telemetry.log("info", what, { repo, digest, ...(block && { problem: block.why }) });
     }
+  }
+
+  /** As at the gate, a blob passes if any image with it does. Other manifests count only for a blob that is in no image. */
+  async #ofBlob(repo: RepositoryName, digest: Digest): Promise<StoredBlock | undefined> {
+    if (this.isKnownToPass("blob", repo, digest) || digest === EMPTY_JSON) return undefined;
+    const ofImages: StoredBlock[] = [];
+    const ofOthers: (StoredBlock | undefined)[] = [];
+    for await (const parent of new ScanReader(this.#deps.metadata.reader, repo).parentsOf(digest)) {
+      const block = this.of(repo, parent.digest);
+      if (parent.kind !== "image") ofOthers.push(block);
+      else if (block === undefined) return undefined;
+      else ofImages.push(block);
+    }
+    return ofImages[0] ?? (ofOthers.includes(undefined) ? undefined : ofOthers[0]);
   }
 
   #reload(view: DocumentView<StoredBlock>, name: string): void {

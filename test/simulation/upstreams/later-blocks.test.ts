@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { parseDigest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { dayOf } from "../../../shared/policy/sections/security.ts";
@@ -166,6 +167,11 @@ test("a cache stops serving an image that its upstream refuses, but not one whos
     expect.stringContaining("blocked by the security policy of hub.test"),
   );
   expect(await pulls()).toEqual(refused);
+  const mount = { repo: parseRepositoryName("own"), from: parseRepositoryName(repo), actor: "test" };
+  const layer = parseDigest(IMAGE[1][1].digest);
+  expect(
+    await cache.run(async ({ mountBlob }) => await mountBlob({ ...mount, digest: layer }, SIGNAL)),
+  ).toBeUndefined();
   link.routeTo(undefined);
   expect(await pulls()).toEqual(refused);
 

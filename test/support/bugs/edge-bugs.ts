@@ -52,7 +52,7 @@ export const EDGE_BUGS = [
   {
     name: "serve the layers of an image that the hub has blocked",
     file: "nodes/registry/blocks/upstream-blocks.ts",
-    within: "expectBlob",
+    within: "#ofBlob",
     correct: "|| digest === EMPTY_JSON",
     wrong: "|| true",
     breaks: "edges block as their hub does",
