@@ -1,4 +1,4 @@
-/** Asks a Meridian upstream in which repositories its gate's verdicts have changed. See `blocks/block-summary.ts`. */
+/** Asks a Meridian upstream in which repositories its gate's verdicts have changed. See `lists/block-summary.ts`. */
 import { NO_BLOCKS } from "../../../shared/api/blocks.ts";
 import { EDGE_PERIOD_MS_MAX } from "../../../shared/api/edges.ts";
 import { InvariantError } from "../../../shared/invariant.ts";

@@ -8,9 +8,9 @@ import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
 import { type ResolvedImage, resolveListed } from "../../cluster/in-use/resolve-listed.ts";
 import type { WatchInUse } from "../../cluster/in-use/watch-in-use.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { listsNaming } from "../manifests/in-use-guard.ts";
 import { type CheckRegionDeps, checkRegion } from "./check-region.ts";
 import { describeMissing } from "./describe-missing.ts";
-import { listsNaming } from "./lists-naming.ts";
 import { type ManageLists, unknownList } from "./manage-lists.ts";
 import { blockedJson, type WatchBlocked } from "./watch-blocked.ts";
 

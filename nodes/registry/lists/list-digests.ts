@@ -17,8 +17,8 @@ import type { Lists } from "../../storage/reader/lists.ts";
 import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { TagListCache, TimestampedTag } from "../../storage/reader/tag-list-cache.ts";
-import type { RepositoryVerdicts, Verdicts } from "../blocks/repository-verdicts.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
+import type { RepositoryVerdicts, Verdicts } from "./repository-verdicts.ts";
 
 /** Maximum wait for revalidation. It then continues, and the follower gets the result by event or its next poll. */
 const REVALIDATE_WAIT_MS = 2_000;

@@ -11,10 +11,10 @@ import { deleteCacheMarks } from "../../storage/images/cache-marks.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
-import { expectNotInUse, type Lists } from "../in-use/lists-naming.ts";
 import { expectDeletable, expectTagWritable } from "../policy/immutable-tags.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { describeTags } from "./audit-detail.ts";
+import { expectNotInUse, type Lists } from "./in-use-guard.ts";
 import { currentDigest, expectPrecondition, type Precondition } from "./precondition.ts";
 
 export type DeleteManifestRequest = {

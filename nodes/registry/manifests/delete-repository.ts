@@ -17,9 +17,9 @@ import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
-import { expectNoList, type Lists, listsNamingAny } from "../in-use/lists-naming.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { removeManifest } from "./delete-manifest.ts";
+import { expectNoList, type Lists, listsNamingAny } from "./in-use-guard.ts";
 
 type DeleteRepositoryDeps = SyncBarrierDeps & {
   readonly metadata: Metadata;

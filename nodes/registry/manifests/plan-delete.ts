@@ -4,10 +4,10 @@ import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { expectNotInUse, type Lists, listsNaming } from "../in-use/lists-naming.ts";
 import type { CheckWrites } from "../policy/check-writes.ts";
 import { upstreamPrefixOf } from "../policy/upstream-prefixes.ts";
 import { isDeletable } from "./delete-manifest.ts";
+import { expectNotInUse, type Lists, listsNaming } from "./in-use-guard.ts";
 
 type Deps = {
   readonly reader: MetadataReader;

@@ -23,11 +23,11 @@ import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { isDeferred } from "../../storage/images/platform-use.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
-import type { CachedBlocks } from "../blocks/cached-blocks.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
 import { isBanRefusal } from "../security/gate/check-bans.ts";
 import { locationOfTag, recordLookups, wasAbsent } from "./absent-attachments.ts";
+import type { CachedBlocks } from "./cached-blocks.ts";
 import { type FetchDeps, fetchManifest } from "./fetch-manifest.ts";
 import { digestToServe, isInFollowedRepository, notePulledTag } from "./followed-tags.ts";
 import {

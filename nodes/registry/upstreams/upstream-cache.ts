@@ -1,5 +1,5 @@
 /** Wires the pull-through cache for manifests, listings and signatures. See docs/reference/upstreams.md. */
-import { CachedBlocks, type CachedBlocksDeps } from "../blocks/cached-blocks.ts";
+import { CachedBlocks, type CachedBlocksDeps } from "./cached-blocks.ts";
 import { CachedManifests, type CachedManifestsDeps } from "./cached-manifests.ts";
 import { GateEvidence, type GateEvidenceDeps } from "./gate-evidence.ts";
 import { UpstreamLists } from "./upstream-lists.ts";

@@ -85,6 +85,26 @@ test("an exception that expires blocks the image at an edge, which keeps that ve
   expect(await pullAt(edge, "v1")).toBe(VULNERABLE);
 });
 
+test("a ban needs no gate, and an image in its grace period is served until the deadline", async () => {
+  const { cluster, world, hub, scanner, digest } = await startHub();
+  const banned = await push(hub, `${APP}:v2`, built("poisoned"));
+  const { edge } = await cluster.startEdge("shop-1");
+  scanner.advisories.length = 0;
+  await world.runFor(20_000);
+
+  await cluster.apply({ bans: [{ digest: banned, reason: "poisoned" }] });
+  await world.runFor(REACH_MS);
+  expect([await pullAt(edge, "v1"), await pullAt(edge, "v2")]).toEqual([digest, expect.stringContaining("poisoned")]);
+
+  await cluster.apply({ security: [{ ...RULE, grace: "2m" }] });
+  await world.runFor(REACH_MS);
+  scanner.advisories.push("CVE-2099-1", "CVE-2099-2");
+  await world.runFor(60_000);
+  expect(await pullAt(edge, "v1")).toBe(digest);
+  await world.runFor(90_000);
+  expect(await pullAt(edge, "v1")).toContain("CVE-2099-1");
+});
+
 test("a signature ends a block, and a layer that a passing image shares stays readable", async () => {
   const { cluster, world, hub, digest } = await startHub();
   const [signer, second] = [new Signer(), alpineWithMusl("2")];

@@ -84,8 +84,9 @@ export const PLACEMENT_BUGS = [
     name: "let retention ignore the images in use",
     breaks: "images in use stay",
     file: "nodes/protocol/retention.ts",
-    correct: ".union(listed);",
-    wrong: ";",
+    within: "mayBeRunning",
+    correct: "listed.has(name) ||",
+    wrong: "",
     scenario: "in-use",
   },
   {

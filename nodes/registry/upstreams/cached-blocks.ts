@@ -12,9 +12,9 @@ import type { UpstreamRepository } from "../../../shared/policy/sections/upstrea
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { isInFollowedRepository } from "../upstreams/followed-tags.ts";
-import { keyOf, SharedCalls, type SharedCallsDeps } from "../upstreams/shared-calls.ts";
-import type { UpstreamBlocks } from "./upstream-blocks.ts";
+import type { UpstreamBlocks } from "../blocks/upstream-blocks.ts";
+import { isInFollowedRepository } from "./followed-tags.ts";
+import { keyOf, SharedCalls, type SharedCallsDeps } from "./shared-calls.ts";
 
 /** How often the pulls of a blocked image ask the upstream. */
 const RECHECK_MS = 10_000;

@@ -14,8 +14,8 @@ import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts";
+import type { UpstreamBlocks } from "../blocks/upstream-blocks.ts";
 import type { Gate } from "../security/gate/gate.ts";
-import type { UpstreamBlocks } from "./upstream-blocks.ts";
 
 const CONCURRENCY = 8;
 const PAUSE_FACTOR = 10;

@@ -18,7 +18,6 @@ import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
-import { EDGES_MAX } from "../edges/accept-edge-report.ts";
 import { pauseAfter, type RepositoryVerdicts } from "./repository-verdicts.ts";
 
 const PAUSE_MS_MIN = 5_000;
@@ -26,6 +25,8 @@ const PAUSE_MS_MIN = 5_000;
 const REPOSITORY_WAIT_MS = 2_000;
 /** How long after its last poll a glob is still evaluated. */
 const FOLLOWED_MS = 10 * 60_000;
+/** Each edge of a hub may follow another glob. */
+const GLOBS_MAX = 10_000;
 const PAGE_REPOSITORIES = 500;
 
 type Deps = Pick<Ports, "clock" | "timers"> & {
@@ -40,7 +41,7 @@ type Followed = { readonly glob: Glob; askedMs: number };
 
 export class BlockSummary {
   readonly #deps: Deps;
-  readonly #followed = new LRUCache<string, Followed>({ maxSize: EDGES_MAX, sizeCalculation: () => 1 });
+  readonly #followed = new LRUCache<string, Followed>({ maxSize: GLOBS_MAX, sizeCalculation: () => 1 });
   readonly #due = new Notifier();
 
   constructor(deps: Deps) {

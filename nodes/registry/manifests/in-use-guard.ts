@@ -6,7 +6,7 @@ import { describeLists } from "../../../shared/status/in-use-text.ts";
 import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { currentDigest } from "../manifests/precondition.ts";
+import { currentDigest } from "./precondition.ts";
 
 export type Lists = Pick<InUseLists, "contents" | "lastReport" | "namesIn">;
 type Image = { readonly repo: RepositoryName; readonly reference: Reference };
