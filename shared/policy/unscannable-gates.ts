@@ -1,27 +1,29 @@
-/** Finds the security rules that lose their last scanner. It compares globs, not existing names. */
+/** Finds the security rules and bans that lose their last scanner. It compares globs, not existing names. */
 import type { Region } from "../cluster/identity.ts";
 import { AllowedRegions } from "./allowed-regions.ts";
 import { analyze, type Findings } from "./analysis.ts";
 import type { Policy } from "./policy.ts";
+import { formatRule, ruleJson } from "./rule.ts";
 import type { SecurityRule } from "./sections/security.ts";
 
-/** `before` and `after` are the regions with a scanner. One that a `never` rule bars from an image cannot scan it. */
+/** Returns their names. `before` and `after` are the regions with a scanner. One that a `never` rule bars from an image cannot scan it. */
 export function gatesLosingScanner(
   policy: Policy,
   before: readonly Region[],
   after: readonly Region[],
-): Findings<SecurityRule> {
+): Findings<string> {
   return analyze(function* (analysis) {
     const allowedBefore = new AllowedRegions(analysis, policy, before);
     const allowedAfter = new AllowedRegions(analysis, policy, after);
-    for (const rule of policy.security.flat().filter(needsScanner)) {
+    const bans = policy.bans.flatMap(({ entries }) => entries).filter(({ kind }) => kind === "vulnerability");
+    for (const rule of [...policy.security.flat().filter(needsScanner), ...bans]) {
       const isLost = [rule, ...policy.neverRules].some(
         ({ match }) =>
           allowedAfter.of(rule.match, match).length === 0 &&
           allowedBefore.of(rule.match, match).length > 0 &&
           analysis.mayOverlap(rule.match, match),
       );
-      if (isLost) yield rule;
+      if (isLost) yield "subject" in rule ? `the ban of ${rule.subject}` : `security ${formatRule(ruleJson(rule))}`;
     }
   });
 }

@@ -293,7 +293,7 @@ async function runSecure(cell: WarmCell, pool: ServerPool): Promise<CellResult> 
     const isOwn = server.name === OWN;
     if (dataset === undefined) continue;
     if (cell.security === "keyless") await enableGate(server, dataset, isOwn ? "keyless" : "key");
-    if (cell.security === "released") await enableGate(server, dataset, "keyless");
+    if (cell.security === "released") await enableGate(server, dataset, "keyless", isOwn ? 500 : 0);
     if (cell.security === "gate" && isOwn) await enableGate(server, dataset, "key");
   }
   return await compare(

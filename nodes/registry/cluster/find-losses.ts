@@ -12,7 +12,6 @@ import {
 } from "../../../shared/cluster/member.ts";
 import { caveatsOf } from "../../../shared/policy/analysis.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
-import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import { gatesLosingScanner } from "../../../shared/policy/unscannable-gates.ts";
 import type { AccountDirectory } from "../../cluster/accounts/account-directory.ts";
 import type { Events } from "../../cluster/events/events.ts";
@@ -60,8 +59,7 @@ function* lostScanner(policy: Policy, self: ClusterMember, staying: readonly Clu
   const after = [...new Set(staying.filter(hasScanner).map(({ region }) => region))];
   if (after.includes(self.region)) return;
   const gates = gatesLosingScanner(policy, [self.region, ...after], after);
-  const rules = gates.found.map((rule) => formatRule(ruleJson(rule)));
-  if (rules.length > 0) yield `the last scanner for security ${listSome(rules)}`;
+  if (gates.found.length > 0) yield `the last scanner for ${listSome(gates.found)}`;
   for (const { message } of caveatsOf(gates, "security", "rules that need it")) yield `a scanner (${message})`;
 }
 

@@ -11,13 +11,16 @@ export async function enableGate(
   { address }: BenchServer,
   { repository, tag }: Dataset,
   by: "key" | "keyless",
+  banCount = 0,
 ): Promise<void> {
   const client = new RegistryClient(address.host, address.port);
   try {
     const digest = digestOf((await client.getManifest(repository, tag)).body);
     const { signature, signer, ...root } = await signed(digest, by);
     await client.pushManifest(repository, signatureTag(digest), ...signature);
-    const text = JSON.stringify({ ...root, security: [{ match: "**", signedBy: [signer] }] });
+    const bans = Array.from({ length: banCount }, (_, at) => ({ digest: digestOf(Buffer.from(`${at}`)) }));
+    const security = [{ match: "**", signedBy: [signer] }];
+    const text = JSON.stringify({ ...root, security, ...(banCount > 0 && { bans }) });
     const headers = { "Content-Type": "application/json" };
     expectStatus(await client.put("/api/v1/policies", { headers, body: JSON.stringify({ text }) }), 200);
     const { gate }: ScanJson = JSON.parse(

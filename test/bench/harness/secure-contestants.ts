@@ -39,7 +39,7 @@ export async function startCountingPair(pool: ServerPool): Promise<readonly Benc
   );
 }
 
-/** Both get the same gate. */
+/** Both get the same gate, and the first also 500 bans. */
 export async function startReleasePair(pool: ServerPool): Promise<readonly BenchServer[]> {
   return [await pool.startNode(OWN), await pool.startNode(RELEASED)];
 }

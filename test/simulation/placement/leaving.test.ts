@@ -257,6 +257,8 @@ describe("what only one node provides", () => {
     expect(await checkUnder({ unscanned: "allow" })).toContain("the last scanner");
     expect(await checkUnder({ match: "open/**" })).toBe("alive");
     expect(await checkUnder({ enforce: false })).toBe("alive");
+    await cluster.apply({ replication: [EU_ONLY], bans: [{ vulnerability: "CVE-2099-7" }] });
+    expect(await leaveWith(eu, eu, { isDryRun: true })).toContain("the last scanner for the ban of CVE-2099-7");
   });
 });
 
