@@ -9,7 +9,7 @@
 
 import { LRUCache } from "lru-cache";
 import { isProtected } from "../../../shared/auth/account.ts";
-import { KNOWN_TOKENS, keptKeyIds, type TokenHashes } from "../../../shared/auth/known-tokens.ts";
+import { honouredKeyIds, KNOWN_TOKENS, keptKeyIds, type TokenHashes } from "../../../shared/auth/known-tokens.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { DOCUMENT_BYTES_MAX } from "../../../shared/crdt/document.ts";
 import { invariant } from "../../../shared/invariant.ts";
@@ -43,6 +43,7 @@ type Deps = Pick<Ports, "clock" | "timers"> & {
   readonly enforcement: Pick<Enforcement, "keys" | "canWrite">;
   readonly accounts: Pick<AccountDirectory, "current">;
   readonly workers: Workers;
+  readonly isRescue: boolean;
 };
 
 export class KnownTokens {
@@ -101,9 +102,10 @@ export class KnownTokens {
     return true;
   }
 
-  /** Whether the known tokens of a replaced key are valid. */
+  /** Whether the known tokens of a key that this node lacks are valid. A rescue node lacks the current ones too. */
   isKept(keyId: string): boolean {
-    return keptKeyIds(this.#deps.accounts.current.keyRecords).includes(keyId);
+    const { accounts, isRescue } = this.#deps;
+    return (isRescue ? honouredKeyIds : keptKeyIds)(accounts.current.keyRecords).includes(keyId);
   }
 
   /** Whether a member vouches for a token of a replaced key. */

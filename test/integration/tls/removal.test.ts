@@ -77,6 +77,21 @@ test("a replacement rotates the key once, when its token is used, and that token
   await expect(redeem(eu, other)).rejects.toThrow("withdrawn");
 });
 
+test("a replacement gets the secrets, and they count as exposed until they are set again", async () => {
+  const eu = await startFounder();
+  await (await enroll(eu, "us-1")).stop();
+  const set = async () =>
+    await eu.request("/api/v1/secrets/hub", { method: "PUT", body: Buffer.from('{"value":"v"}') });
+  const listAt = async (at: Machine) => (await at.request("/api/v1/secrets")).body.toString();
+  await set();
+
+  const us = await enroll(eu, "us-1 --replace");
+
+  expect((await eu.cli("status")).out).toMatch(/secrets must be changed: hub: .* replaced: us-1/);
+  await set();
+  await eventually(async () => (await listAt(us)).includes('"state":"ok"'));
+});
+
 test("the only node with the CA's key leaves only with --force, as its dry run says", async () => {
   const eu = await startFounder();
   const us = await enroll(eu, "us-1");

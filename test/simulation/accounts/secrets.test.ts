@@ -142,6 +142,21 @@ test("a signing key without a secret verifies nothing", async () => {
   expect(await accepts(eu, await sessionFrom(eu, DAY_MS, [blank]))).toBe(false);
 });
 
+test("a rescue node takes the sessions that its snapshot knows, and the cluster takes none of its own", async () => {
+  const { cluster, eu, us } = await startThree();
+  await addAlice(eu, "hash");
+  await set(eu, "value");
+  const [session, keys] = [await sessionFrom(eu, DAY_MS), keysOf(eu)];
+  await cluster.world.runFor(1_000);
+  await eu.shutDown();
+
+  await eu.start({ config: AUTH, isRescue: true });
+
+  const [own, forged] = [await sessionFrom(eu, DAY_MS), await sessionFrom(eu, DAY_MS, keys)];
+  expect([await accepts(eu, session), await accepts(eu, own), await accepts(eu, forged)]).toEqual([true, true, false]);
+  expect([await accepts(us, own), read(eu)]).toEqual([false, undefined]);
+});
+
 test("keys stay plain, and secrets are refused, until the last member is upgraded, even one that is down", async () => {
   const cluster = SimCluster.unstarted(["eu-1", "us-1", "ap-1"]);
   const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
