@@ -8,6 +8,7 @@ import { BEFORE_PUSH_HEADER } from "../../../shared/api/endpoint.ts";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { STALENESS_WARNING } from "../../../shared/cluster/staleness-warning.ts";
 import { formatDuration } from "../../../shared/format.ts";
+import { GATE_WARNING } from "../../../shared/security/gate-warning.ts";
 import { retryAfterMs } from "../outbound/retry-after.ts";
 import { Authenticator, type FindCredentials, type FindNamespace } from "./auth/authenticator.ts";
 import {
@@ -35,7 +36,7 @@ export type HttpClientOptions = TransportOptions & {
   readonly loginMsMax?: number;
   /** Receives lines for the user, such as that a server is busy. */
   readonly onNotice?: (line: string) => void;
-  /** Receives the `Warning` that came with a successful write, such as an unmet write concern, or with a stale read. */
+  /** Receives the `Warning` that came with a successful write, such as an unmet write concern, a stale read or a gate. */
   readonly onWarning?: (text: string) => void;
 };
 
@@ -54,6 +55,7 @@ export class RegistryHttpClient {
   readonly #transport: Transport;
   readonly #authenticator: Authenticator | undefined;
   readonly #reportedRetries = new Set<string>();
+  readonly #gateWarnings = new Set<string>();
   readonly #staleHosts = new Set<string>();
 
   constructor(options: HttpClientOptions) {
@@ -72,6 +74,10 @@ export class RegistryHttpClient {
     const warning = /^299 - "(.*)"$/.exec(response.header("warning") ?? "")?.[1];
     if (response.status === 201 && warning !== undefined) this.#options.onWarning?.(warning);
     if (warning?.includes(STALENESS_WARNING) === true) this.#reportStaleness(request, response);
+    if (response.status === 200 && warning?.startsWith(GATE_WARNING) === true && !this.#gateWarnings.has(warning)) {
+      this.#gateWarnings.add(warning);
+      this.#options.onWarning?.(warning);
+    }
     return response;
   }
 

@@ -13,6 +13,7 @@
 import { MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
+import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { hasWriteConcern } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -24,6 +25,7 @@ import type { ConcernState } from "../../cluster/placement/met-concerns.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { Images } from "../../storage/images/images.ts";
+import { expectNotBanned } from "../security/gate/check-bans.ts";
 import type { PulledManifest } from "./pull-manifest.ts";
 import { type ConfirmDeps, confirmExisting } from "./quorum-write.ts";
 
@@ -43,7 +45,7 @@ export type RepeatedPushDeps = AvailabilityDeps &
 /**
  * Resolves if the client may skip the PUT of the manifest that its HEAD has `found`.
  * @throws {RegistryError} `MANIFEST_UNKNOWN` if it has to send the manifest; `UNAVAILABLE` if that would fail, and the
- * client may only be looking for an unused tag, which it would then overwrite.
+ * client may only be looking for an unused tag, which it would then overwrite; `DENIED` for a banned digest.
  */
 export async function checkRepeatedPush(
   deps: RepeatedPushDeps,
@@ -54,6 +56,11 @@ export async function checkRepeatedPush(
   const detail = { digest: found.digest };
   if (pusher === "certain" || (await needsRepair(deps, { repo, found, pusher }, signal))) {
     throw new RegistryError("MANIFEST_UNKNOWN", detail);
+  }
+
+  // The PUT would be refused, so a push that skips it must not look successful.
+  if (policy.current().bans.length > 0) {
+    expectNotBanned(policy.current(), repo, { ...detail, manifest: readManifest(found.bytes, found.mediaType) });
   }
 
   const expectMet = (state: ConcernState, subject: string): void => {

@@ -78,6 +78,7 @@ test(
       const { headers } = await fetch(`http://${registry}/v2/prod/api/manifests/v1`);
       expect(headers.get("warning")).toContain(`blocks this from ${deadline}`);
     }
+    expect(await said(`pull ${eu.registry}/prod/api:v1 oci:${join(cluster.folder, "api")}`)).toContain(deadline);
     for (const command of ["status", "in-use"]) await expect.poll(async () => await said(command)).toContain(deadline);
 
     const bans = [{ vulnerability: CVE, reason: "exploited" }];

@@ -1,5 +1,6 @@
 /** The day of a new CVE: grace periods, bans, exceptions, and who is told. */
 import { describe, expect, test } from "vitest";
+import { PULLER } from "../../../cluster-sim/ports/hub-port.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -232,6 +233,14 @@ describe("a ban", () => {
       for (const banned of [digest, both.digest, outer]) expect(await pull(eu, banned)).toMatch(/^403 .*banned/);
       expect([await pullLayer(eu), await pull(eu, other), tagsAt(cluster)]).toEqual(["banned", "allowed", {}]);
       expect(await outcomeOf(pushAs(eu, "dev/app:v1", bad))).toBe("banned");
+      const repeated = eu.run(async ({ pullManifest, checkRepeatedPush }) => {
+        const found = await pullManifest.head(REPO, parseReference(digest), {
+          caller: { ...PULLER, may: () => true },
+          isLookup: true,
+        });
+        await checkRepeatedPush({ repo: REPO, found, pusher: "possible" }, SIGNAL);
+      });
+      expect(await outcomeOf(repeated)).toBe("banned");
       await cluster.apply({});
       expect([await pull(eu, outer), await outcomeOf(pushAs(eu, "dev/app:v1", bad))]).toEqual(["allowed", "allowed"]);
     },

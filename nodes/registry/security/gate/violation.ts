@@ -1,5 +1,6 @@
 /** Why the gate refuses a read, and how clients are told. */
 import { RegistryError, retryableError } from "../../../../shared/oci/errors.ts";
+import { GATE_WARNING } from "../../../../shared/security/gate-warning.ts";
 
 const WAY_OUT = "an administrator can serve it meanwhile with `unscanned: allow` in the policy's security rule";
 
@@ -50,9 +51,9 @@ export function isRejectedForContent({ reason }: Violation): boolean {
 
 export function warningOf({ reason, why, graceEndsMs }: Violation): string {
   if (graceEndsMs !== undefined) {
-    return `the security policy blocks this from ${new Date(graceEndsMs).toISOString()}: ${why}`;
+    return `${GATE_WARNING} blocks this from ${new Date(graceEndsMs).toISOString()}: ${why}`;
   }
-  return `the security policy ${reason === "unverified" ? "could not be checked" : "would block this if enforced"}: ${why}`;
+  return `${GATE_WARNING} ${reason === "unverified" ? "could not be checked" : "would block this if enforced"}: ${why}`;
 }
 
 /** The message has all the details, because clients show nothing else. The hint needs no more than `pull`. */
@@ -65,6 +66,6 @@ export function refusalOf({ reason, message }: Violation, recipient: Recipient =
   // Another registry takes a reason that it does not know for a lack of permission, so a ban is added as a flag.
   const named = reason === "banned" && recipient === "copy" ? { reason: "vulnerable", isBanned: true } : { reason };
   const hint =
-    reason === "vulnerable" || reason === "unsupported" ? { hint: "meridian scan IMAGE shows the findings" } : {};
-  return new RegistryError(reason === "unverified" ? "UNAVAILABLE" : "DENIED", { ...named, ...hint }, { message });
+    reason === "banned" ? "use another image; only an administrator can lift a ban" : "meridian scan IMAGE shows why";
+  return new RegistryError(reason === "unverified" ? "UNAVAILABLE" : "DENIED", { ...named, hint }, { message });
 }
