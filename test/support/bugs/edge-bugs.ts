@@ -20,7 +20,7 @@ export const EDGE_BUGS = [
     wrong: "return false;",
     breaks: "no tag goes back",
     scenario,
-    seed: 4,
+    seed: 13,
   },
   {
     name: "take what a node of the hub has never heard of for deleted",
@@ -57,7 +57,7 @@ export const EDGE_BUGS = [
     wrong: "|| true",
     breaks: "edges block as their hub does",
     scenario,
-    seed: 5,
+    seed: 15,
   },
   {
     name: "leave out images that are pinned by digest",
