@@ -131,9 +131,10 @@ test("an edge behind a proxy follows a secure hub, and serves containerd after a
   await restarted.kill();
   const [hubDisk, edgeDisk] = [await textBelow(join(hub.folder, "data")), await textBelow(join(site.folder, "data"))];
   const found = (pattern: RegExp): readonly string[] => hubDisk.match(pattern) ?? expect.unreachable(pattern.source);
-  // The key that signs tokens, a user's hash, and the hashes of all accounts.
-  const secrets = [/(?<="secret":")[^"]{20,}/g, /\$argon2id\$[^"]{20,}/g, /(?<="hash":")[^"]{20,}/g].flatMap(found);
+  // The ID of the key that signs tokens, a user's hash, and the hashes of all accounts.
+  const secrets = [/(?<="clusterKey":")[^"]{20,}/g, /\$argon2id\$[^"]{20,}/g, /(?<="hash":")[^"]{20,}/g].flatMap(found);
   expect([...secrets, PASSWORD, token.trim(), "PRIVATE KEY"].filter((secret) => edgeDisk.includes(secret))).toEqual([]);
+  expect(await readdir(join(site.folder, "data"))).not.toContain("keys");
   // The search does see the edge's metadata.
   expect([edgeDisk.includes("shop/app"), edgeDisk.includes("private/app")]).toEqual([true, false]);
 });

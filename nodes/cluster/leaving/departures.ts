@@ -10,7 +10,6 @@ import type { NodeConfig } from "../../../shared/config/config.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { DepartureRefusal, DepartureRequest, NodeInfo } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { KnownTokens } from "../accounts/known-tokens.ts";
 import { askPeer, type CallFailure, type PeerCall } from "../membership/ask-members.ts";
 import type { Drain } from "../membership/drain.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -39,7 +38,7 @@ type DeparturesDeps = LeaveClusterDeps &
     >;
     readonly directory: Pick<PeerDirectory, "peer">;
     readonly drain: Pick<Drain, "endForRemoval" | "restore">;
-    readonly knownTokens: Pick<KnownTokens, "handOver">;
+    readonly knownTokens: { handOver(): Promise<void> };
     readonly pushes: Pick<ActivePushes, "waitUntilFinished">;
   };
 

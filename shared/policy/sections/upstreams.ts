@@ -156,7 +156,7 @@ export function addressOf(url: URL): string {
 function problemOfUrl(text: string): string | undefined {
   const url = URL.parse(text);
   if (url === null || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}${url.pathname}`) {
-    return 'must be an address such as "https://ghcr.io", without a query or credentials (those go into a secret: see credentialsSecret)';
+    return 'must be an address such as "https://ghcr.io", without a query or credentials (use credentialsSecret or upstreamAuthFile for those)';
   }
   const project = projectOf(url);
   // The mirror settings of containerd have these forms, which lead to the API and not to a project.

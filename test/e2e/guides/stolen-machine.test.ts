@@ -1,4 +1,5 @@
 /** Types "A stolen machine" for real processes that `init` and `join` have set up, and tries the stolen disk. */
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdir, readdir, readFile, rm } from "node:fs/promises";
@@ -8,6 +9,7 @@ import { connect } from "node:tls";
 import { describe, expect, test } from "vitest";
 import { signToken, verifyToken } from "../../../nodes/http/auth/bearer-token.ts";
 import { signSession } from "../../../nodes/http/auth/session-password.ts";
+import { keyFilesIn } from "../../../nodes/platform/data-directory/key-files.ts";
 import { unlessMissing } from "../../../nodes/platform/system/system-error.ts";
 import { issueNodeCertificate } from "../../../nodes/platform/tls/ca.ts";
 import { RENEWAL_ALPN } from "../../../nodes/rpc/tls/peer-tls.ts";
@@ -99,12 +101,14 @@ async function typeGuide(members: readonly Machine[], firstPassword: string): Pr
 
 async function signingKeysOn({ directory }: Machine): Promise<readonly SigningKey[]> {
   const keys = new Map<string, SigningKey>();
+  const files = await keyFilesIn(join(directory, "data")).readAll();
   for (const entry of await readdir(join(directory, "data"), { recursive: true, withFileTypes: true })) {
     if (!entry.isFile()) continue;
     // The node is running, and renames files, such as those of its disk reserve.
     const content = (await unlessMissing(readFile(join(entry.parentPath, entry.name), "latin1"))) ?? "";
-    for (const [, id = "", secret = ""] of content.matchAll(/"id":"([\w-]{12})","secret":"([\w-]{43})"/g)) {
-      keys.set(id, { id, secret });
+    for (const [, id = "", file = ""] of content.matchAll(/"id":"([\w-]{12})","clusterKey":"(\w{64})"/g)) {
+      const key = files.get(file);
+      if (key !== undefined) keys.set(id, { id, secret: Buffer.from(key).toString("base64url") });
     }
   }
   return [...keys.values()];

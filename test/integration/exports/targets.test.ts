@@ -179,8 +179,8 @@ test("`policy plan` shows what a rule would copy and what is held back, and writ
 
   target.fault = () => ({ status: 502 });
   expect((await meridian("policy plan -", policy)).out).toMatch(/! exports rule 1 .* 4 of 4 images .* answered 502\n/);
-  const refused = await meridian("policy plan -", 'exports: [{ match: "**", to: "https://ci:secret@other.test" }]');
-  expect([refused.exitCode, refused.err.includes("upstreamAuthFile"), refused.err.includes("secret")]).toEqual([
+  const refused = await meridian("policy plan -", 'exports: [{ match: "**", to: "https://ci:s3cr3t@other.test" }]');
+  expect([refused.exitCode, refused.err.includes("upstreamAuthFile"), refused.err.includes("s3cr3t")]).toEqual([
     1,
     true,
     false,
