@@ -129,6 +129,18 @@ describe("a grace period", () => {
     );
   });
 
+  test("of a second finding ends for the message too, although the first blocks the image already", async () => {
+    const { world, eu, digest, publish } = await running({ security: [GATE] }, ["eu-1"]);
+    await publish(NEW);
+    await world.runFor(20_000);
+    await publish("CVE-2099-8");
+    await world.runFor(35_000);
+    expect(await pull(eu, digest)).toMatch(/^403 .*CVE-2099-7 \(high\)$/);
+
+    await world.runFor(30_000);
+    expect(await pull(eu, digest)).toMatch(/^403 .*CVE-2099-7 \(high\), CVE-2099-8 \(high\)$/);
+  });
+
   test("counts from the first of two scanners that a partition has separated", async () => {
     const { cluster, world, eu, ap, digest, publish } = await running({ security: [GATE] });
     const second = await addScanner(cluster, "ap-1");

@@ -36,10 +36,9 @@ export function objectionsTo(result: ScanResult, judge: Judge): readonly Objecti
   return [...banObjections(found, judge), ...rules.flatMap((rule) => ruleObjections(rule, found, result, judge))];
 }
 
-/** Returns one violation for all the objections that block now, or else for those in their grace period. */
+/** Returns one violation for objections that all block now, or that are all in their grace period. */
 export function violationFor(objections: readonly Objection[]): Violation | undefined {
-  const blocking = objections.filter(({ graceEndsMs }) => graceEndsMs === undefined);
-  const ranked = (blocking.length > 0 ? blocking : objections)
+  const ranked = objections
     .toSorted((left, right) => (left.graceEndsMs ?? 0) - (right.graceEndsMs ?? 0))
     .toSorted((left, right) => Number(right.reason === "banned") - Number(left.reason === "banned"));
   const [first] = ranked;

@@ -26,7 +26,7 @@ export type CheckContext = SignatureSource &
     readonly nowMs: number;
     /** Collects the images that are held back, and whose first scan has not ended. */
     readonly awaited: Set<Digest>;
-    /** Collects the violations that pass because they are in their grace period. */
+    /** Collects the violations that are in their grace period, at whose end the decision changes. */
     readonly inGrace: Violation[];
   };
 
@@ -113,9 +113,10 @@ async function checkScans(context: CheckContext, leaves: readonly LeafManifest[]
     others.push(...found);
     if (found.includes(SCAN_QUEUED)) awaited.add(leaf.digest);
   }
-  const forFindings = violationFor(objections);
-  if (forFindings !== undefined && forFindings.graceEndsMs === undefined) return forFindings;
-  if (forFindings !== undefined) inGrace.push(forFindings);
+  const { now = [], later = [] } = Object.groupBy(objections, ({ graceEndsMs }) => (graceEndsMs === undefined ? "now" : "later"));
+  const [blocking, coming] = [violationFor(now), violationFor(later)];
+  if (coming !== undefined) inGrace.push(coming);
+  if (blocking !== undefined) return blocking;
   return others.find(({ reason }) => reason !== "pending") ?? others.find(({ scan }) => scan !== "queued") ?? others[0];
 }
 
