@@ -3,7 +3,16 @@ import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Prng } from "../prng.ts";
 
 const REQUESTS = ["push", "copy", "publish", "download", "download", "rescan", "edit", "pull"] as const;
-const FAULTS = ["partition", "partition", "partition", "crash", "restart", "break-scanner", "stop-scanner", "stop-scanner"] as const;
+const FAULTS = [
+  "partition",
+  "partition",
+  "partition",
+  "crash",
+  "restart",
+  "break-scanner",
+  "stop-scanner",
+  "stop-scanner",
+] as const;
 const STEP_MS_MAX = 1_000;
 const FAULT_MS_MAX = 12_000;
 

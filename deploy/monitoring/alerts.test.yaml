@@ -576,8 +576,14 @@ tests:
   - name: an image in use is reported once, with its deadline, and as blocked as soon as one node refuses it
     interval: 1m
     input_series:
-      - { series: 'meridian_in_use_block_timestamp_seconds{instance="eu-1",list="prod",digest="sha256:a"}', values: "86400x4 0x5" }
-      - { series: 'meridian_in_use_block_timestamp_seconds{instance="us-1",list="prod",digest="sha256:a"}', values: "86400x10" }
+      - {
+          series: 'meridian_in_use_block_timestamp_seconds{instance="eu-1",list="prod",digest="sha256:a"}',
+          values: "86400x4 0x5",
+        }
+      - {
+          series: 'meridian_in_use_block_timestamp_seconds{instance="us-1",list="prod",digest="sha256:a"}',
+          values: "86400x10",
+        }
     alert_rule_test:
       - { alertname: MeridianInUseImageBlocked, eval_time: 3m, exp_alerts: [] }
       - alertname: MeridianInUseImageInGrace

@@ -26,7 +26,10 @@ const NO_CHANGES = "changes no rule";
 
 export const GATE_HEADINGS = { blocked: "would newly block", warned: "would warn of", undecided: "cannot judge" };
 
-export function describeGateImpact({ reason, inUse }: Pick<GatePlanJson["images"][number], "reason" | "inUse">): string {
+export function describeGateImpact({
+  reason,
+  inUse,
+}: Pick<GatePlanJson["images"][number], "reason" | "inUse">): string {
   return inUse === undefined ? reason : `IN USE by ${inUse.join(", ")}: ${reason}`;
 }
 

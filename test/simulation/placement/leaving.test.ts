@@ -1,12 +1,12 @@
 /** A node that leaves obeys the policy, and does not leave a cluster behind that cannot. */
 import { describe, expect, test } from "vitest";
+import { scannerOn } from "../../../cluster-sim/edges/hub-gate.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { CA_KEY_FEATURE } from "../../../shared/cluster/member.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { SimScanner } from "../security/scanning-cluster.ts";
 import { blob, LAZY, SETTLE_MS, THREE } from "./placing.ts";
 
 const REPO = parseRepositoryName("eu-only/app");
@@ -245,7 +245,7 @@ describe("what only one node provides", () => {
 
   test("includes a scanner, if a gate has no other in a region that may hold its images", async () => {
     const cluster = SimCluster.unstarted(["eu-1", "us-1"]);
-    const scanner = new SimScanner(new SimTimers(cluster.world));
+    const scanner = scannerOn(new SimTimers(cluster.world), 0);
     await cluster.startAll({ config: { scanner: { trivy: {} } }, scanner });
     const eu = cluster.at("eu-1");
     const checkUnder = async (gate: object): Promise<string> => {

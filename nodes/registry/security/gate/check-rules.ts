@@ -113,7 +113,9 @@ async function checkScans(context: CheckContext, leaves: readonly LeafManifest[]
     others.push(...found);
     if (found.includes(SCAN_QUEUED)) awaited.add(leaf.digest);
   }
-  const { now = [], later = [] } = Object.groupBy(objections, ({ graceEndsMs }) => (graceEndsMs === undefined ? "now" : "later"));
+  const { now = [], later = [] } = Object.groupBy(objections, ({ graceEndsMs }) =>
+    graceEndsMs === undefined ? "now" : "later",
+  );
   const [blocking, coming] = [violationFor(now), violationFor(later)];
   if (coming !== undefined) inGrace.push(coming);
   if (blocking !== undefined) return blocking;
