@@ -50,9 +50,12 @@ describe.each(ENTRIES)("%s", (name, metric) => {
   });
 
   test("has no label whose values clients choose", () => {
+    // An alert must name each blocked image in use, so this metric limits its series itself.
+    const bounded = name === "meridian_in_use_block_timestamp_seconds" ? ["digest"] : [];
+
     expect(
       metric.labels.filter((label) => ["repo", "repository", "tag", "digest", "actor", "path"].includes(label)),
-    ).toEqual([]);
+    ).toEqual(bounded);
   });
 
   test("has ascending buckets, if any", () => {
