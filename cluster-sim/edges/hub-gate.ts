@@ -1,13 +1,13 @@
 /**
  * A gate at the hub, with scanners that find a vulnerability in half of the releases. Checks that no edge and no
- * export's target gets an image before a scan of it has ended.
+ * export's target gets an image before it has a scan result.
  */
 import type { Scanner } from "../../nodes/ports/scanner.ts";
 import type { Timers } from "../../nodes/ports/timers.ts";
 import { documentOf } from "../../shared/crdt/document.ts";
 import { EMPTY_REGISTER } from "../../shared/crdt/register.ts";
 import { type Digest, parseDigest } from "../../shared/oci/digest.ts";
-import { imageOfVerdict, isUnjudged, VERDICTS } from "../../shared/security/verdict.ts";
+import { imageOfVerdict, VERDICTS } from "../../shared/security/verdict.ts";
 import { imageWith, isMadeHere } from "../model/images.ts";
 import type { Checking } from "./checking.ts";
 import type { HubHistory } from "./hub-history.ts";
@@ -51,7 +51,7 @@ export class ScannedCopies {
     if (this.#checked.has(digest) || !isMadeHere(digest) || imageWith(digest).children.length > 0) return;
     this.#checked.add(digest);
     count("checked scans");
-    const what = (): string => `${holder} has ${imageWith(digest).name}, of which no scan has ended`;
+    const what = (): string => `${holder} has ${imageWith(digest).name}, which has no scan result`;
     findings.expect(this.#hasVerdict(digest), "no copy precedes its scan", what);
   }
 
@@ -61,6 +61,9 @@ export class ScannedCopies {
     const keys = oracle.keys().filter((key) => imageOfVerdict(key)?.digest === digest);
     return keys
       .flatMap((key) => oracle.writesTo(key))
-      .some(({ version }) => !isUnjudged(documentOf(VERDICTS, "", { ...EMPTY_REGISTER, versions: [version] }).value));
+      .some(
+        ({ version }) =>
+          documentOf(VERDICTS, "", { ...EMPTY_REGISTER, versions: [version] }).value?.result !== undefined,
+      );
   }
 }

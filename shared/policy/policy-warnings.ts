@@ -2,7 +2,7 @@ import type { PolicyWarningJson } from "../api/policies.ts";
 import { exportWarnings } from "./export-checks.ts";
 import type { Policy } from "./policy.ts";
 import { retentionWarnings } from "./retention-checks.ts";
-import { banWarnings, securityWarnings } from "./security-checks.ts";
+import { banWarnings, exceptionWarnings, securityWarnings } from "./security-checks.ts";
 import { shadowedRules } from "./shadowed-rules.ts";
 import { timeoutWarnings } from "./timeout-checks.ts";
 import { upstreamWarnings } from "./upstream-checks.ts";
@@ -15,6 +15,7 @@ export function policyWarnings(policy: Policy): PolicyWarningJson[] {
     upstreamWarnings,
     exportWarnings,
     securityWarnings,
+    exceptionWarnings,
     banWarnings,
     timeoutWarnings,
   ];

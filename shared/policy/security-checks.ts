@@ -32,14 +32,39 @@ export type LiftedBan = { readonly id: string; readonly exception: Exception };
 
 export function* liftedBans(analysis: Analysis, { bans }: Policy): Generator<LiftedBan> {
   for (const { entries, security } of bans) {
-    for (const [id, ofId] of Map.groupBy(entries, ({ subject }) => subject)) {
-      analysis.spend(LOOKUP_STEPS * security.length);
-      for (const exception of security.flatMap(({ exceptions }) => exceptions.get(id) ?? []).filter(liftsBans)) {
+    const bySubject = Map.groupBy(entries, ({ subject }) => subject);
+    for (const { id, exception, match, isEffective } of scopedExceptions(analysis, security)) {
+      const overlapsBan = bySubject.get(id)?.some((ban) => analysis.mayOverlap(ban.match, match)) === true;
+      if (overlapsBan && isEffective() && liftsBans(exception)) yield { id, exception };
+    }
+  }
+}
+
+/** Yields the exceptions that have a `match`. One is effective if its rule is the first for some of those repositories. */
+function* scopedExceptions(analysis: Analysis, rules: readonly SecurityRule[]) {
+  for (const [at, rule] of rules.entries()) {
+    for (const [id, exceptions] of rule.exceptions) {
+      analysis.spend(LOOKUP_STEPS * exceptions.length);
+      for (const exception of exceptions) {
         const { match } = exception;
-        if (ofId.some((ban) => match !== undefined && analysis.mayOverlap(ban.match, match))) yield { id, exception };
+        if (match === undefined) continue;
+        const isEffective = (): boolean =>
+          analysis.mayOverlap(rule.match, match) &&
+          !rules.slice(0, at).some((earlier) => [match, rule.match].some((one) => analysis.covers(earlier.match, one)));
+        yield { rule, id, exception, match, isEffective };
       }
     }
   }
+}
+
+export function exceptionWarnings({ security }: Policy): readonly PolicyWarningJson[] {
+  return warningsOf(section, "exceptions without effect", function* (analysis) {
+    for (const { rule, id, match, isEffective } of scopedExceptions(analysis, security.flat())) {
+      if (isEffective()) continue;
+      const message = `${section} ${formatRule(ruleJson(rule))}: the exception for ${id} in ${match.pattern} has no effect, because that rule does not apply there; move it to the first rule that matches`;
+      yield { section, message };
+    }
+  });
 }
 
 export function describeLiftedBan({ id, exception: { match, lastDay, reason } }: LiftedBan): string {

@@ -100,11 +100,6 @@ export function isFirstScanPending({ result, failure, isNoImage }: Verdict = {})
   return (result ?? failure ?? isNoImage) === undefined;
 }
 
-/** Whether the first scan is pending, or has failed only for reasons outside the image. */
-export function isUnjudged({ result, failure, isNoImage }: Verdict = {}): boolean {
-  return (result ?? isNoImage) === undefined && (failure === undefined || failure.isTransient === true);
-}
-
 /** Returns `undefined` if the register is not a verdict. */
 export function imageOfVerdict(
   key: RegisterKey,

@@ -116,6 +116,10 @@ export class ScanReader {
     }
   }
 
+  async isTagged(digest: Digest): Promise<boolean> {
+    return (await this.#reader.tagsAt(this.repo, digest)).length > 0;
+  }
+
   async isCached(digest: Digest): Promise<boolean> {
     const link = await this.#reader.manifestLink(this.repo, digest);
     return link !== undefined && isFromUpstream(link.version);
@@ -139,7 +143,7 @@ export class ScanReader {
     if (manifest?.kind !== "image" || mayBeImage(manifest)) return undefined;
     const { config, subject } = manifest;
     if (config.mediaType !== OCI_EMPTY || subject === undefined || !isSupported(subject)) return undefined;
-    return (await this.#reader.tagsAt(this.repo, digest)).length === 0 ? subject.digest : undefined;
+    return (await this.isTagged(digest)) ? undefined : subject.digest;
   }
 
   /** Returns where cosign puts signatures: the tag `sha256-HEX.sig`, and then the referrers. */

@@ -175,6 +175,6 @@ describe("in a region without a scanner", needs("trivy"), () => {
     await page.goto("#/policy");
     await page.locator("textarea").fill(JSON.stringify({ security: [RULE] }));
     await page.getByRole("button", { name: "Plan", exact: true }).click();
-    await page.getByText(`team/app:v1 – ${WHY}`).waitFor();
+    await page.getByText(`team/app:v1 – IN USE by prod: ${WHY}`).waitFor();
   });
 });

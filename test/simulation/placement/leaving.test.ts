@@ -1,6 +1,6 @@
 /** A node that leaves obeys the policy, and does not leave a cluster behind that cannot. */
 import { describe, expect, test } from "vitest";
-import { scannerOn } from "../../../cluster-sim/edges/hub-gate.ts";
+import { Advisories } from "../../../cluster-sim/gates/advisories.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { CA_KEY_FEATURE } from "../../../shared/cluster/member.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -245,7 +245,7 @@ describe("what only one node provides", () => {
 
   test("includes a scanner, if a gate has no other in a region that may hold its images", async () => {
     const cluster = SimCluster.unstarted(["eu-1", "us-1"]);
-    const scanner = scannerOn(new SimTimers(cluster.world), 0);
+    const scanner = new Advisories(cluster.world.prngFor("advisories")).scannerOf("eu-1", new SimTimers(cluster.world));
     await cluster.startAll({ config: { scanner: { trivy: {} } }, scanner });
     const eu = cluster.at("eu-1");
     const checkUnder = async (gate: object): Promise<string> => {

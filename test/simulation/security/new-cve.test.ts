@@ -258,6 +258,20 @@ describe("a ban", () => {
     },
   );
 
+  test("of an index refuses the platforms and layers that no tag and no other index has", async () => {
+    const { cluster, eu, digest: tagged } = await running({}, ["eu-1"]);
+    const [one, own, shared] = [alpineWithMusl("1"), alpineWithMusl("2"), alpineWithMusl("3")];
+    const [bad, good] = [index([one[0], own[0], shared[0]]), index([shared[0]])];
+    for (const pushable of [own, shared, [bad, []], [good, []]] as const) await push(eu, pushable);
+    await cluster.apply({ bans: [{ digest: bad.digest }] });
+
+    expect(await pull(eu, own[0].digest)).toContain(`403 blocked by the security policy: its index is ${bad.digest}`);
+    expect(await outcomeOf(eu.pull(REPO, own[1][1].bytes))).toBe("banned");
+    for (const digest of [tagged, shared[0].digest, good.digest]) expect(await pull(eu, digest)).toBe("allowed");
+    await eu.deleteManifest(REPO, parseDigest(good.digest));
+    expect(await pull(eu, shared[0].digest)).toMatch(/^403 /);
+  });
+
   test("keeps a digest out of a cache, with the index that lists it, until it ends", async () => {
     const cluster = await SimCluster.start(["eu-1"]);
     const [eu, upstream, cached] = [cluster.at("eu-1"), "https://upstream.test", parseRepositoryName("hub/app")];

@@ -12,7 +12,7 @@ function alertsAt({ node }: Member): readonly string[] {
   return node.operations.clusterView.report().alerts?.map(({ kind }) => kind) ?? [];
 }
 
-test("without a scanner, a new or changed rule with blockSeverity is refused, and a stored one alerts", async () => {
+test("without a scanner, a new rule with blockSeverity or a new ban is refused, and a stored one alerts and can be edited", async () => {
   const cluster = await SimCluster.start(["eu-1"]);
   const eu = cluster.at("eu-1");
   await expect(cluster.apply({ security: [RULE] })).rejects.toThrow(NO_SCANNER);
@@ -24,7 +24,9 @@ test("without a scanner, a new or changed rule with blockSeverity is refused, an
   await cluster.world.runFor(5_000);
 
   expect(alertsAt(eu)).toEqual(["gate-without-scanner"]);
-  await expect(cluster.apply({ security: [{ ...RULE, blockSeverity: "low" }] })).rejects.toThrow(NO_SCANNER);
+  await expect(cluster.apply({ security: [{ ...RULE, match: "dev/**" }] })).rejects.toThrow(NO_SCANNER);
+  await expect(cluster.apply({ bans: [{ vulnerability: "CVE-2099-7" }] })).rejects.toThrow("needs a scanner");
+  await cluster.apply({ security: [{ ...RULE, unscanned: "allow" }] });
   await cluster.apply({ security: [{ match: "dev/**", unscanned: "block" }, RULE] });
   await cluster.apply({});
   expect(alertsAt(eu)).toEqual([]);

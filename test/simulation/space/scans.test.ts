@@ -6,7 +6,7 @@ import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { addScanner, pushImage, REPO, SCAN_MS, scanAt } from "../security/scanning-cluster.ts";
 import { leaveFree } from "./uploader.ts";
 
-test("a scan that does not fit fails with that cause, holds back edges, and is repeated once the blobs just fit", async () => {
+test("a scan that does not fit fails with that cause, holds back the image, and is repeated once the blobs just fit", async () => {
   const cluster = await SimCluster.start(["eu-1"]);
   const [scanner, eu] = [await addScanner(cluster, "eu-1"), cluster.at("eu-1")];
   await cluster.world.runFor(20_000);
@@ -21,7 +21,7 @@ test("a scan that does not fit fails with that cause, holds back edges, and is r
   await cluster.apply({ security: [{ match: "prod/**", blockSeverity: "critical" }] });
   const pull = async (isFollowing: boolean) =>
     await eu.run(async ({ pullManifest }) => await pullManifest.run(REPO, { kind: "digest", digest }, { isFollowing }));
-  await expect(pull(false)).resolves.toMatchObject({ digest });
+  await expect(pull(false)).rejects.toThrow("its scan failed: disk full");
   await expect(pull(true)).rejects.toMatchObject({ detail: { isPending: true } });
   leaveFree(eu, COPY_FREE_BYTES_MIN + bytes);
   await cluster.world.runFor(60_000);

@@ -15,7 +15,7 @@ import {
   type LeafManifest,
   type ManifestWithKind,
 } from "../../../cluster/scanning/scan-reader.ts";
-import { digestViolation } from "./check-bans.ts";
+import { checkDigests, digestViolation } from "./check-bans.ts";
 import { coverageViolation, type Objection, objectionsTo, violationFor } from "./check-findings.ts";
 import { checkSignatures, type SignatureSource } from "./check-signatures.ts";
 import { isRejectedForContent, SCAN_QUEUED, scanHindered, type Violation, violation } from "./violation.ts";
@@ -56,18 +56,6 @@ export async function checkWithPlatforms(context: CheckContext, digest: Digest):
   if ((found !== undefined && isRejectedForContent(found)) || !(await context.images.isCached(digest))) return found;
   const platforms = (await context.images.leavesOf(digest)).filter(({ kind }) => kind === "image");
   return (await checkScans(context, platforms).catch(unreadableViolation)) ?? found;
-}
-
-/** Looks for a banned digest in the manifest, and in all below it. */
-async function checkDigests(context: CheckContext, root: Digest): Promise<Violation | undefined> {
-  const digests = new Set(context.bans.digest.size === 0 ? [] : [root]);
-  for (const digest of digests) {
-    const manifest = await context.images.manifest(digest);
-    const found = digestViolation(context, { digest, manifest });
-    if (found !== undefined) return found;
-    if (manifest?.kind === "index") for (const entry of manifest.entries.filter(isSupported)) digests.add(entry.digest);
-  }
-  return undefined;
 }
 
 async function checkLeaves(
