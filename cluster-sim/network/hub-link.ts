@@ -134,7 +134,8 @@ function failureOf({ status, detail, retryAfterSeconds = 1 }: RegistryError): Up
   const message = `the hub answered ${status}`;
   if (status === 429) return new UpstreamError("limited", message, retryAfterSeconds * 1_000);
   if (status === 403 && isJsonObject(detail) && typeof detail["reason"] === "string") {
-    return detail["isPending"] === true ? scanPendingError("the hub") : blockedError("the hub", detail["reason"]);
+    if (detail["isPending"] === true) return scanPendingError("the hub");
+    return blockedError("the hub", detail["isBanned"] === true ? "banned" : detail["reason"]);
   }
   if (status === 401 || status === 403) return new UpstreamError("denied", message);
   if (status === 404) return new UpstreamError("missing", message);

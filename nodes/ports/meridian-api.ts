@@ -25,12 +25,16 @@ export type UpstreamDigests = {
   readonly referrers: readonly { readonly subject: Digest; readonly digest: Digest; readonly artifactType?: string }[];
   /** Present if `manifests` has the verdicts of the upstream's gate. */
   readonly blocksHash?: string | undefined;
+  /** See `shared/policy/listed-bans.ts`. The list counts only with `bansHash`. */
+  readonly bans?: readonly { readonly hash: string }[] | undefined;
+  readonly bansHash?: string | undefined;
 };
 
 /** `repositories` has the `blocksHash` of each repository in which a manifest does not pass the upstream's gate. */
 export type UpstreamBlockSummary = {
   readonly periodMs: number;
   readonly hash: string;
+  readonly bansHash?: string | undefined;
   readonly repositories: ReadonlyMap<string, string>;
 };
 

@@ -280,8 +280,9 @@ export function leasedManifests(
 }
 
 /** Returns the listed tags and manifests, with the indexes that carry their signatures. */
-function listedImages(
-  facts: Parameters<typeof usedSince>[0] & Pick<RepositoryFacts, "tags" | "listed">,
+export function listedImages(
+  facts: Parameters<typeof usedSince>[0] &
+    Pick<RepositoryFacts, "listed"> & { readonly tags: readonly Pick<TagFacts, "tag" | "digest">[] },
 ): ReadonlySet<Tag | Digest> {
   const { tags, listed = new Set<Tag | Digest>() } = facts;
   if (listed.size === 0) return listed;

@@ -157,7 +157,7 @@ function basicOperations(parts: Parts) {
   const rows = metadata.rowSource();
   const held = new LocalBlobSizes({ rows, lost: blobs.lost });
   const { demand } = parts;
-  const pullGate = new PullGate({ gate, upstreamBlocks: parts.upstreamBlocks, residency, reader, accounts, isRescue });
+  const pullGate = new PullGate({ gate, policy, residency, reader, accounts, isRescue });
   const blobReads = { ...runtime, ...storage, ...transfers, held, outcomes: parts.outcomes };
   const pullBlob = new PullBlob({
     ...blobReads,
@@ -186,10 +186,7 @@ function basicOperations(parts: Parts) {
     pullBlob,
     serveDeltas: new ServeDeltas({ reader, policy, residency, gate: pullGate, deltaCache: parts.deltaCache, isRescue }),
     pushBlob: bind(pushBlob, { uploads }),
-    mountBlob: visibleInRegion(
-      parts.region,
-      bind(mountBlob, { ...mountDeps, gate: parts.upstreamBlocks.before(gate) }),
-    ),
+    mountBlob: visibleInRegion(parts.region, bind(mountBlob, { ...mountDeps, gate })),
     uploads,
     /** Enforces `never` rules for a client's region, and on requests that this node only forwards. */
     residency,
@@ -432,8 +429,8 @@ function listings(parts: Parts) {
   const policy = policyForReads(parts);
   const datedTags = new TagListCache(metadata.rowSource(), lists);
   const manifestVersions = new ManifestVersions(metadata.rowSource());
-  const { upstreamBlocks, edgeTable } = parts;
-  const verdicts = new RepositoryVerdicts({ ...parts.core, manifestVersions, upstreamBlocks, gate: security.gate });
+  const { edgeTable } = parts;
+  const verdicts = new RepositoryVerdicts({ ...parts.core, manifestVersions, gate: security.gate });
   return {
     listTags: bind(listTags, { reader, lists, policy, upstreamCache }),
     listTagStates: new ListTagStates({ ...runtime, ...members, reader, lists, pulls }),

@@ -472,11 +472,21 @@ function withDeltas(lower: Awaited<ReturnType<typeof openCluster>>) {
   return { ...lower, deltaCache: new DeltaCache(deps), deltaCopies };
 }
 
-async function openSecurity(lower: ReturnType<typeof withDeltas>): Promise<Security> {
+async function openSecurity(lower: ReturnType<typeof withDeltas>, upstreamBlocks: UpstreamBlocks): Promise<Security> {
   const { config, ports, tunables, storage, core, feed, transfers, watchOutcomes, newNode, isRescue } = lower;
   const uploads = allowedUploads(storage.uploads, { names: transfers.residency, unnamed: storage.unnamed });
   const scans = { windowScans: tunables.windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads }) };
-  return await Security.open({ ...core, ...scans, config, feed, transfers, watchOutcomes, newNode, isRescue });
+  return await Security.open({
+    ...core,
+    ...scans,
+    config,
+    feed,
+    transfers,
+    watchOutcomes,
+    newNode,
+    isRescue,
+    upstreamBlocks,
+  });
 }
 
 /** Builds policy enforcement (quotas, security), garbage collection, upstream caching and status reporting. */
@@ -492,13 +502,13 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const reclaimers = { arrivals, deltaCache, removeAbandoned };
   const unfinished = new UnfinishedUploads({ ...core, ...reclaimers, pushes, watchDisk, placement });
   const quotas = await Quotas.open({ ...core, feed, unfinished, retention });
-  const security = await openSecurity(lower);
+  const upstreamBlocks = await UpstreamBlocks.open(core);
+  const security = await openSecurity(lower, upstreamBlocks);
   const { gate, firstScans } = security;
   const askPeers = new AskPeers({ ...core, pins: blobs.pins, self: metadata.self });
   const addWins = new AddWinsRepair({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...core, verifier: security.verifier });
-  const upstreamBlocks = await UpstreamBlocks.open(core);
-  const clusterView = createClusterView({ ...lower, upstreamBlocks }, security);
+  const clusterView = createClusterView(lower, security);
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView, serveBlobs };
   const blobUsers = { prefixLocks: await PrefixLocks.open(core), unfinished, placement, addWins, retention, transfers };
@@ -510,6 +520,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     pulls,
     edgeTable: lower.edgeTable,
     upstreamBlocks,
+    gate,
     desiredStateCache: new DesiredStateCache(cacheDeps),
   };
   const follow = new Follow({ ...followDeps, arrivals, hubUpstreams, deltaCopies, watchDisk, startCatchUp });
@@ -520,14 +531,14 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !isRescue;
   const upstreamCache = new UpstreamCache({ ...cacheDeps, upstreamBlocks, gate, firstScans });
   const { manifests: cachedManifests, evidence } = upstreamCache;
-  const exportSources = { feed, transfers, gate: upstreamBlocks.before(gate), cachedManifests, evidence, startCatchUp };
+  const exportSources = { feed, transfers, gate, cachedManifests, evidence, startCatchUp };
   sync.add(new Exports({ ...core, ...exportSources, isRescue, exportTargets: ports.exportTargets }));
   return {
     ...lower,
     unfinished,
     quotas,
     security,
-    watchBlocked: new WatchBlocked({ ...core, gate, watchInUse: lower.watchInUse }),
+    watchBlocked: new WatchBlocked({ ...core, gate, upstreamBlocks, watchInUse: lower.watchInUse }),
     askPeers,
     addWins,
     applyFloor: new ApplyFloor({ ...core, addWins }),
@@ -537,7 +548,6 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, outcomes, streamThreshold, pacedBytesMin }),
     copies: new Copies({ ...core, ...censusSources, newNode, repairDelay: placement.repairDelay, self: metadata.self }),
     upstreamCache,
-    upstreamBlocks,
     edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...cacheDeps, arrivals, follow, gc, pulls, watchDisk }) : undefined,
     hubUpstreams,
     follow,
@@ -547,10 +557,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   };
 }
 
-function createClusterView(
-  lower: ReturnType<typeof withDeltas> & { readonly upstreamBlocks: UpstreamBlocks },
-  { gate, alerts }: Security,
-): ClusterView {
+function createClusterView(lower: ReturnType<typeof withDeltas>, { gate, alerts }: Security): ClusterView {
   const { config, ports, runtime, members, core, ownInfo, transfers, upstreamAccess, sync, events, pulls } = lower;
   const { replicate, newNode, impairments, isolation, pushes, watchDisk, watchOutcomes, placement } = lower;
   const healthSources = { newNode, impairments, isolation, watchDisk, watchOutcomes, dialability: lower.dialability };
@@ -573,7 +580,7 @@ function createClusterView(
     serveBlobs: transfers.serveBlobs,
     lateEvents: new LateEvents(runtime),
     ownInfo,
-    gate: lower.upstreamBlocks.before(gate),
+    gate,
   });
 }
 

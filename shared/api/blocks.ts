@@ -4,8 +4,12 @@ import { defineEndpoints } from "./endpoint.ts";
 import { count, optionalList, optionalText, text } from "./fields.ts";
 
 export const BlockSchema = Type.Object(
-  { reason: text("As in the detail of a refused pull."), why: text("The same in words.") },
-  { description: "Present if the gate blocks the manifest." },
+  {
+    reason: text("As in the detail of a refused pull."),
+    why: text("The same in words."),
+    graceEndsAt: optionalText("Present if the manifest is still served, until this time."),
+  },
+  { description: "Present if the gate blocks the manifest, or will after a grace period." },
 );
 export type Block = Static<typeof BlockSchema>;
 
@@ -23,6 +27,7 @@ const BlocksQuerySchema = Type.Object({
 const BlocksSchema = Type.Object({
   periodMs: count("When to ask again."),
   hash: text("Changes with `repositories`."),
+  bansHash: optionalText("Changes with the bans of digests."),
   repositories: optionalList(
     Type.Object({ name: text("Repository."), blocksHash: text("As in its list of digests.") }),
     "Those in which a manifest is blocked or undecided. Absent if `hash` equals `known`.",

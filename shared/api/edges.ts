@@ -1,7 +1,7 @@
 /** Edge reports, and the hub's API about its edges. Reports use ages, because an edge's clock may be wrong. */
 import { type Static, Type } from "typebox";
 import { defineEndpoints } from "./endpoint.ts";
-import { count, flag, listOf, oneOf, optionalText, text } from "./fields.ts";
+import { count, flag, listOf, oneOf, optionalList, optionalText, text } from "./fields.ts";
 
 export const EDGE_REPORT_BYTES_MAX = 256 * 1024;
 export const EDGE_PULLS_MAX = 500;
@@ -130,6 +130,7 @@ export type EdgeJson = Static<typeof EdgeSchema>;
 const EdgesSchema = Type.Object({
   edges: listOf(EdgeSchema, "Sorted by name."),
   unanswered: listOf(Type.String(), "Members that did not respond, and may have newer reports."),
+  tooOldToBlock: optionalList(Type.String(), "Edges that cannot enforce a block. Absent if the hub knows of none."),
 });
 export type EdgesJson = Static<typeof EdgesSchema>;
 

@@ -76,6 +76,12 @@ const DigestsSchema = Type.Object({
     ),
   ),
   blocksHash: optionalText("Present if `manifests` has the gate's verdicts. It is empty if all of them pass."),
+  bans: Type.Optional(
+    Type.Array(Type.Object({ hash: Type.String() }), {
+      description: "For each digest that is banned in this repository, the first 16 hex digits of its SHA-256.",
+    }),
+  ),
+  bansHash: optionalText("Present with `bans`, and as in the summary of blocks."),
 });
 export type DigestsJson = Static<typeof DigestsSchema>;
 

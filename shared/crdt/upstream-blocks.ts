@@ -8,6 +8,10 @@ const StoredBlockSchema = Type.Object({
   why: Type.String(),
   /** The upstream that has decided. */
   url: Type.String(),
+  /** The image is still served. The upstream has announced its block for this time. */
+  graceEndsAt: Type.Optional(Type.String()),
+  /** The upstream lacks the manifest, so the block comes from its list of bans, and ends with that entry. */
+  isFromBanList: Type.Optional(Type.Boolean()),
 });
 export type StoredBlock = Static<typeof StoredBlockSchema>;
 

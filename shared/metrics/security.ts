@@ -16,7 +16,7 @@ export const SECURITY_METRICS = {
     ["cause"],
   ),
   meridian_gate_refusals_total: counter(
-    "Reads that the security policy refused, by reason: banned, vulnerable, unscanned, unsupported, unsigned, unverified or pending (no scan result yet).",
+    "Reads that the security policy refused, by reason: banned, vulnerable, unscanned, unsupported, unsigned, unverified, upstream or pending (no scan result yet).",
     ["reason"],
   ),
   meridian_gate_warnings_total: counter(

@@ -8,7 +8,7 @@ import { jsonReply, type Reply, streamReply } from "../response/reply.ts";
 
 const CHUNK_ENTRIES = 2_000;
 
-export function digestsReply(name: string, { tags, referrers, manifests, blocksHash }: Digests): Reply {
+export function digestsReply(name: string, { tags, referrers, manifests, blocksHash, bans, bansHash }: Digests): Reply {
   const tagJson = ({ tag, digest, version }: Digests["tags"][number]): DigestsJson["tags"][number] =>
     manifests === undefined || version === undefined ? { tag, digest } : { tag, digest, version };
   if (tags.length + referrers.length + (manifests?.length ?? 0) <= CHUNK_ENTRIES) {
@@ -16,11 +16,11 @@ export function digestsReply(name: string, { tags, referrers, manifests, blocksH
       name,
       tags: tags.map(tagJson),
       referrers,
-      ...defined({ manifests, blocksHash }),
+      ...defined({ manifests, blocksHash, bans, bansHash }),
     } satisfies DigestsJson);
   }
   return streamReply({ "Content-Type": "application/json" }, async function* pieces() {
-    yield Buffer.from(`${JSON.stringify({ name, blocksHash }).slice(0, -1)},"tags":[`);
+    yield Buffer.from(`${JSON.stringify({ name, blocksHash, bans, bansHash }).slice(0, -1)},"tags":[`);
     yield* encodeEntries(tags, tagJson);
     yield Buffer.from('],"referrers":[');
     yield* encodeEntries(referrers, (referrer) => referrer);

@@ -29,7 +29,7 @@ export function upstreamFailure(cause: unknown, server: string): unknown {
   if (!(cause instanceof RemoteError)) return cause;
   const denial = cause.status === 403 && isJsonObject(cause.detail) ? cause.detail : {};
   if (denial["isPending"] === true) return scanPendingError(server);
-  const why = GATE_REASONS.get(denial["reason"]);
+  const why = GATE_REASONS.get(denial["isBanned"] === true ? "banned" : denial["reason"]);
   if (why !== undefined) return blockedError(server, why);
   const message = safeText(describe(cause, server)).slice(0, MESSAGE_LENGTH_MAX);
   if (cause instanceof RateLimitError) return new UpstreamError("limited", message, cause.waitMs);

@@ -39,6 +39,8 @@ import type { UpstreamSession } from "./session.ts";
 
 const EVENT_LENGTH_MAX = 1024 * 1024;
 const BLOCK_LENGTH_MAX = 1_000;
+/** An upstream may leave these out of any answer. */
+const OPTIONAL_LISTS = new Set(["bans"]);
 const EVENT_VALUES_MAX = 10_000;
 /** Proxies commonly refuse a request line above 8 kB. */
 const KNOWN_VERSION_LENGTH_MAX = 6_000;
@@ -61,7 +63,9 @@ export class HttpMeridianApi implements MeridianApi {
     const tags: UpstreamDigests["tags"][number][] = [];
     const referrers: NonNullable<UpstreamDigests["referrers"]>[number][] = [];
     const manifests: ListedManifest[] = [];
+    const bans: { readonly hash: string }[] = [];
     const body = await this.#read(source, `/repositories/${source.remote}/digests?versions=true`, signal, {
+      bans: ({ hash }) => typeof hash === "string" && bans.push({ hash }),
       manifests: ({ digest, version, untagged, blocked, undecided }) => {
         if (isDigestText(digest) && isListedVersion(version)) {
           const verdict = isJsonObject(blocked)
@@ -76,8 +80,12 @@ export class HttpMeridianApi implements MeridianApi {
         if (isDigestText(subject) && isDigestText(digest)) referrers.push({ subject, digest, ...type });
       },
     });
-    const blocksHash = body?.["blocksHash"];
-    return body && { tags, referrers, manifests, ...(typeof blocksHash === "string" && { blocksHash }) };
+    const { blocksHash, bansHash } = body ?? {};
+    const gate = {
+      ...(typeof blocksHash === "string" && { blocksHash }),
+      ...(typeof bansHash === "string" && { bans, bansHash }),
+    };
+    return body && { tags, referrers, manifests, ...gate };
   }
 
   async blocks(
@@ -95,9 +103,10 @@ export class HttpMeridianApi implements MeridianApi {
     const path = `${API_PREFIX}/blocks?${query.toString()}`;
     const sending = this.#send(root, path, { method: "GET", scopes: ["registry:catalog:*"] }, signal);
     const reading = sending.then(async (exchange) => await readJson(exchange, { repositories: readEntry }, "optional"));
-    const { periodMs, hash } = (await withUpstreamErrors(root, reading)) ?? {};
+    const { periodMs, hash, bansHash } = (await withUpstreamErrors(root, reading)) ?? {};
     if (typeof periodMs !== "number" || typeof hash !== "string") return undefined;
-    return { periodMs, hash, repositories: hash === last?.hash ? last.repositories : repositories };
+    const bans = typeof bansHash === "string" && { bansHash };
+    return { periodMs, hash, ...bans, repositories: hash === last?.hash ? last.repositories : repositories };
   }
 
   async tombstone(
@@ -249,7 +258,7 @@ async function readJson(
   );
   const json = await readLists(response, new Map(readers));
   if (json === undefined) throw new UpstreamError("invalid", "its response is not a JSON object");
-  const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]));
+  const absent = Object.keys(lists).find((field) => !OPTIONAL_LISTS.has(field) && !isJsonArray(json[field]));
   if (absent !== undefined && presence === "required") {
     throw new UpstreamError("invalid", `its answer lists no ${absent}`);
   }
@@ -261,9 +270,11 @@ function parseTagEntry({ tag, digest, version }: JsonObject): UpstreamDigests["t
   return [isListedVersion(version) ? { tag, digest, version } : { tag, digest }];
 }
 
-/** Both fields go to clients. A block stays one even if they cannot be read. */
-function parseBlock({ reason, why }: JsonObject): Block {
+/** The fields go to clients. A block stays one even if they cannot be read. */
+function parseBlock({ reason, why, graceEndsAt }: JsonObject): Block {
+  const graceEndsMs = typeof graceEndsAt === "string" ? Date.parse(graceEndsAt) : Number.NaN;
   return {
+    ...(!Number.isNaN(graceEndsMs) && { graceEndsAt: new Date(graceEndsMs).toISOString() }),
     reason: typeof reason === "string" && /^[a-z-]{1,32}$/.test(reason) ? reason : "upstream",
     why: typeof why === "string" ? safeText(why).slice(0, BLOCK_LENGTH_MAX) : "it has given no reason",
   };

@@ -1,5 +1,6 @@
 import type { EdgeJson, EdgesJson } from "../../../shared/api/edges.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { edgesTooOldToBlock } from "../../../shared/status/edges.ts";
 import { type ListEdgesDeps, listEdges, shortNameOf } from "../../cluster/edges/describe-edges.ts";
 import type { EdgeExchange } from "../../cluster/edges/edge-exchange.ts";
 
@@ -14,7 +15,9 @@ export class ManageEdges {
 
   async list(signal: AbortSignal): Promise<EdgesJson> {
     const unanswered = [...(await this.#deps.edgeExchange.refresh(signal))];
-    return { edges: listEdges(this.#deps), unanswered };
+    const edges = listEdges(this.#deps);
+    const tooOldToBlock = [...edgesTooOldToBlock(edges)];
+    return { edges, unanswered, ...(tooOldToBlock.length > 0 && { tooOldToBlock }) };
   }
 
   /** Unlists an edge until its next report, by storing an entry without a status. @throws 404; 409 if ambiguous. */

@@ -119,10 +119,10 @@ export class Follow implements SyncWork {
 
   /** Counts the stored manifests that the upstream has blocked. */
   blockedCount(): number {
-    return this.#repositories().reduce(
-      (sum, { from }) => sum + this.#deps.upstreamBlocks.digestsIn(from.repo).length,
-      0,
-    );
+    const { upstreamBlocks } = this.#deps;
+    return this.#repositories().flatMap(({ from: { repo } }) =>
+      upstreamBlocks.digestsIn(repo).filter((digest) => upstreamBlocks.refuses(repo, digest)),
+    ).length;
   }
 
   /** Returns the digest that this edge can serve for `reference` without its hub, after checking the layer files. */
@@ -134,7 +134,7 @@ export class Follow implements SyncWork {
     // A platform manifest or a superseded image can be stored without being in the wanted set.
     const digest = wanted?.digest ?? reference;
     if (repository?.images === undefined || wanted?.isHeld === false || !isDigest(digest)) return undefined;
-    if (this.#deps.upstreamBlocks.of(repo, digest) !== undefined) return undefined;
+    if (this.#deps.upstreamBlocks.refuses(repo, digest)) return undefined;
     const image = { digest, platforms: repository.from.rule.follow[0]?.platforms };
     const manifests = await manifestsIfComplete(this.#deps, repository.from, image, "files");
     if (manifests === undefined && wanted !== undefined) repository.noteDeleted(digest);

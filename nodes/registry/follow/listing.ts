@@ -42,6 +42,8 @@ export type Listing = {
   readonly untagged: readonly Digest[];
   /** The manifests that do not pass the upstream's gate. Absent if it does not say. */
   readonly gate?: { readonly hash: string; readonly refusals: ReadonlyMap<Digest, Refusal> };
+  /** The hashes of the digests that the upstream bans in the repository. Absent if it does not say. */
+  readonly bans?: { readonly hash: string; readonly listed: ReadonlySet<string> };
   /** Local tags, read before the upstream's list, so that a tag added meanwhile is not pruned. */
   readonly localTags: readonly Tag[];
 };
@@ -140,8 +142,8 @@ export async function listTags(deps: ListingDeps, from: FollowedRepository, sign
 
 async function versionsIn(
   { timers }: ListingDeps,
-  { tags, manifests, blocksHash }: UpstreamDigests,
-): Promise<Pick<Listing, "versions" | "untagged" | "gate">> {
+  { tags, manifests, blocksHash, bans = [], bansHash }: UpstreamDigests,
+): Promise<Pick<Listing, "versions" | "untagged" | "gate" | "bans">> {
   const untagged: Digest[] = [];
   if (manifests === undefined) return { versions: undefined, untagged };
   const versions = new Map<Tag | Digest, ListedVersion | undefined>();
@@ -153,7 +155,12 @@ async function versionsIn(
     const refusal = one.undecided === true ? "undecided" : one.blocked;
     if (refusal !== undefined) refusals.set(one.digest, refusal);
   });
-  return { versions, untagged, ...(blocksHash !== undefined && { gate: { hash: blocksHash, refusals } }) };
+  return {
+    versions,
+    untagged,
+    ...(blocksHash !== undefined && { gate: { hash: blocksHash, refusals } }),
+    ...(bansHash !== undefined && { bans: { hash: bansHash, listed: new Set(bans.map(({ hash }) => hash)) } }),
+  };
 }
 
 /** Resolves a reference at the upstream with a HEAD request, which does not count against pull rate limits. */

@@ -38,8 +38,8 @@ export async function pollBlocks(
   }
 }
 
-function announce(followers: readonly Follower[], { repositories: hashes }: UpstreamBlockSummary): void {
+function announce(followers: readonly Follower[], { repositories: hashes, bansHash }: UpstreamBlockSummary): void {
   for (const { repositories } of followers) {
-    for (const one of repositories.values()) one.noteBlocksHash(hashes.get(one.from.remote) ?? NO_BLOCKS);
+    for (const one of repositories.values()) one.noteBlocks(hashes.get(one.from.remote) ?? NO_BLOCKS, bansHash);
   }
 }

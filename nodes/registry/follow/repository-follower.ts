@@ -126,9 +126,11 @@ export class RepositoryFollower {
     this.compareIn(DEBOUNCE_MS);
   }
 
-  /** Compares unless the last listing had these verdicts. A failed comparison is retried anyway. */
-  noteBlocksHash(hash: string): void {
-    if (this.isReconciled && hash !== (this.#listing?.gate?.hash ?? NO_BLOCKS)) this.compareIn(0);
+  /** Compares unless the last listing had these verdicts and bans. A failed comparison is retried anyway. */
+  noteBlocks(blocksHash: string, bansHash: string | undefined): void {
+    const { gate, bans } = this.#listing ?? {};
+    const hasOtherBans = bansHash !== undefined && bansHash !== bans?.hash;
+    if (this.isReconciled && (hasOtherBans || blocksHash !== (gate?.hash ?? NO_BLOCKS))) this.compareIn(0);
   }
 
   /** A list of images in use has been reported or removed. `isChanged`: its images in this repository are others now. */
@@ -197,7 +199,7 @@ export class RepositoryFollower {
     if (occasion === "forced" || !isListening()) this.#existingUpstream.clear();
     const scope = { from, rule, signal, listing: await listTags(deps, from, signal) };
     this.#listing = scope.listing;
-    await recordListedBlocks(deps, from, scope.listing);
+    await recordListedBlocks(deps, scope);
     const comparison = new Comparison(deps, scope);
     const wanted = await comparison.wantedImages(this.images ?? new Map(), isPeriodic);
     const absent = rule.prunes ? await absentTags(deps, scope, this.images === undefined) : undefined;

@@ -50,7 +50,7 @@ export class DescribeInUse {
     return await this.#describe(list, viewer, signal);
   }
 
-  /** Returns the lists that have the image, under any name, or an index above it. Calls no other node. */
+  /** Returns the lists that keep the image from being deleted. Calls no other node. */
   async having(repo: RepositoryName, reference: Reference, viewer: Viewer): Promise<InUseListJson[]> {
     const { inUse, metadata } = this.#deps;
     if (!maySeeNames(viewer.caller, repo)) return [];

@@ -6,7 +6,6 @@ import type { BlockedImageJson } from "../../../shared/api/in-use.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { formatListedImage } from "../../../shared/crdt/in-use.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { hasGates } from "../../../shared/policy/gate-rules.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
 import { READ_CONCURRENCY, type ResolvedImage } from "../../cluster/in-use/resolve-listed.ts";
@@ -14,6 +13,7 @@ import type { WatchInUse } from "../../cluster/in-use/watch-in-use.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { UpstreamBlocks } from "../blocks/upstream-blocks.ts";
 import type { Gate } from "../security/gate/gate.ts";
 import type { Violation } from "../security/gate/violation.ts";
 
@@ -22,8 +22,9 @@ const PERIOD_MS = 3_000;
 const SERIES_MAX = 50;
 
 type Deps = Pick<Ports, "timers" | "telemetry"> & {
-  readonly gate: Pick<Gate, "check" | "comingBlock">;
-  readonly policy: Pick<PolicyView, "current" | "onChange">;
+  readonly gate: Pick<Gate, "mayRefuse" | "check" | "comingBlock">;
+  readonly policy: Pick<PolicyView, "onChange">;
+  readonly upstreamBlocks: Pick<UpstreamBlocks, "onChange">;
   readonly inUse: InUseLists;
   readonly watchInUse: Pick<WatchInUse, "imagesOf">;
   readonly workers: Pick<Workers, "add">;
@@ -36,16 +37,17 @@ export class WatchBlocked {
   #byList: ReadonlyMap<string, readonly BlockedImage[]> = new Map();
 
   constructor(deps: Deps) {
-    const { policy, inUse, timers, workers } = deps;
+    const { gate, policy, upstreamBlocks, inUse, timers, workers } = deps;
     this.#deps = deps;
     const wakeup = new Notifier();
     policy.onChange(() => wakeup.notify());
+    upstreamBlocks.onChange(() => wakeup.notify());
     inUse.onChange(() => wakeup.notify());
     workers.add({
       name: "in-use-blocks",
       work: async (signal) => await this.#pass(signal),
       waitForWork: async (signal) => {
-        if (hasGates(policy.current()) && inUse.contents.size > 0) await wakeup.nextWithin(timers, PERIOD_MS, signal);
+        if (gate.mayRefuse && inUse.contents.size > 0) await wakeup.nextWithin(timers, PERIOD_MS, signal);
         else await wakeup.next(signal);
       },
     });
@@ -58,7 +60,7 @@ export class WatchBlocked {
 
   /** Asks the gate now. Returns the refused images first, and then the others by their deadline. */
   async among(images: readonly ResolvedImage[], signal: AbortSignal): Promise<readonly BlockedImage[]> {
-    if (!hasGates(this.#deps.policy.current())) return [];
+    if (!this.#deps.gate.mayRefuse) return [];
     const found = images.map((): BlockedImage[] => []);
     await forEachConcurrently([...images.entries()], READ_CONCURRENCY, async ([at, image]) => {
       for (const digest of image.manifests) {

@@ -9,9 +9,11 @@ import { LRUCache } from "lru-cache";
 import { type BlocksJson, NO_BLOCKS } from "../../../shared/api/blocks.ts";
 import { edgePeriodMs } from "../../../shared/api/edges.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
+import { defined } from "../../../shared/defined.ts";
 import { compileGlob, type Glob, isWellFormedGlob } from "../../../shared/glob/glob.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { bansHashOf } from "../../../shared/policy/listed-bans.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { EdgeTable } from "../../cluster/edges/edge-table.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
@@ -32,7 +34,7 @@ const PAGE_REPOSITORIES = 500;
 type Deps = Pick<Ports, "clock" | "timers"> & {
   readonly verdicts: RepositoryVerdicts;
   readonly lists: Pick<Lists, "repositories">;
-  readonly policy: Pick<PolicyView, "onChange">;
+  readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly edgeTable: Pick<EdgeTable, "size">;
   readonly workers: Pick<Workers, "add">;
 };
@@ -64,7 +66,7 @@ export class BlockSummary {
 
   /** Answers from memory. @throws {RegistryError} 400 for a bad glob. */
   poll(match: string, known: string | undefined, caller: Pick<Caller, "mayList">): BlocksJson {
-    const { verdicts, edgeTable, clock } = this.#deps;
+    const { verdicts, edgeTable, clock, policy } = this.#deps;
     const followed = this.#followed.get(match) ?? this.#follow(match);
     followed.askedMs = clock.monotonicMs();
     // Permissions come first, because timing the glob could reveal hidden names.
@@ -75,7 +77,8 @@ export class BlockSummary {
       .toArray()
       .toSorted((left, right) => (left.name < right.name ? -1 : 1));
     const hash = createHash("sha256").update(JSON.stringify(repositories)).digest("hex").slice(0, 16);
-    return { periodMs: edgePeriodMs(edgeTable.size), hash, ...(hash !== known && { repositories }) };
+    const bans = defined({ bansHash: bansHashOf(policy.current()) });
+    return { periodMs: edgePeriodMs(edgeTable.size), hash, ...bans, ...(hash !== known && { repositories }) };
   }
 
   #follow(match: string): Followed {

@@ -5,6 +5,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
+import { bansHashOf, listedBans } from "../../../shared/policy/listed-bans.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
@@ -29,6 +30,8 @@ export type Digests = Pick<DigestsJson, "referrers"> & {
   readonly tags: readonly TimestampedTag[];
   readonly manifests?: ListedManifest[];
   readonly blocksHash?: string | undefined;
+  readonly bans?: { readonly hash: string }[] | undefined;
+  readonly bansHash?: string | undefined;
 };
 
 type ListDigestsDeps = {
@@ -78,7 +81,9 @@ export class ListDigests {
       const verdict = verdicts && (examined.has(digest) ? verdictOf(verdicts, digest) : { undecided: true });
       manifests.push({ digest, version, ...(!referenced.has(digest) && { untagged: true }), ...verdict });
     });
-    return { tags, referrers, manifests, blocksHash: verdicts?.hash };
+    const policy = this.#deps.policy.current();
+    const bans = { bans: listedBans(policy, repo), bansHash: bansHashOf(policy) };
+    return { tags, referrers, manifests, blocksHash: verdicts?.hash, ...bans };
   }
 
   /**

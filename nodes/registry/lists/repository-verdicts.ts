@@ -14,7 +14,6 @@ import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts";
-import type { UpstreamBlocks } from "../blocks/upstream-blocks.ts";
 import type { Gate } from "../security/gate/gate.ts";
 
 const CONCURRENCY = 8;
@@ -24,8 +23,7 @@ const PAUSE_MS_MAX = 60_000;
 export type RepositoryVerdictsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly manifestVersions: Pick<ManifestVersions, "of">;
   readonly policy: Pick<PolicyView, "current">;
-  readonly gate: Pick<Gate, "check">;
-  readonly upstreamBlocks: Pick<UpstreamBlocks, "of">;
+  readonly gate: Pick<Gate, "check" | "comingBlock">;
   readonly workers: Pick<Workers, "signal">;
 };
 
@@ -92,12 +90,14 @@ export class RepositoryVerdicts {
   }
 
   async #refusalOf(repo: RepositoryName, digest: Digest): Promise<Refusal | undefined> {
-    const { gate, upstreamBlocks } = this.#deps;
+    const { gate } = this.#deps;
     try {
-      const found = upstreamBlocks.of(repo, digest) ?? (await gate.check("manifest", repo, digest));
+      const found = (await gate.check("manifest", repo, digest)) ?? (await gate.comingBlock("manifest", repo, digest));
       if (found === undefined) return undefined;
-      const { reason, why } = found;
-      return reason === "pending" || reason === "unverified" ? "undecided" : { reason, why };
+      if (found.reason === "pending" || found.reason === "unverified") return "undecided";
+      const { reason, why } = found.upstream ?? found;
+      const { graceEndsMs } = found;
+      return { reason, why, ...(graceEndsMs !== undefined && { graceEndsAt: new Date(graceEndsMs).toISOString() }) };
     } catch (cause) {
       // The gate cannot decide, as under a policy that this node cannot read.
       if (cause instanceof RegistryError) return "undecided";

@@ -23,6 +23,7 @@ import { QueryCache } from "../../storage/reader/query-cache.ts";
 import type { RowSource } from "../../storage/rows/view.ts";
 import { type ManifestDetail, manifestUnavailable } from "../consistency/manifest-unavailable.ts";
 import type { FetchAhead } from "../fetch-ahead/fetch-ahead.ts";
+import { expectNotBanned } from "../security/gate/check-bans.ts";
 import type { Gate } from "../security/gate/gate.ts";
 import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
 import type { Violation } from "../security/gate/violation.ts";
@@ -65,7 +66,7 @@ export type PullManifestDeps = {
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamCache: {
     readonly manifests: Pick<UpstreamCache["manifests"], "ensure" | "freshnessOf" | "noteRead">;
-    readonly blocks: Pick<UpstreamCache["blocks"], "recheck">;
+    readonly blocks: Pick<UpstreamCache["blocks"], "recheck" | "isDue" | "revalidate">;
     readonly evidence: Pick<UpstreamCache["evidence"], "gather">;
   };
   readonly upstreamAccess: Pick<UpstreamAccess, "noteManifest">;
@@ -124,7 +125,10 @@ export class PullManifest {
     using _ = puller.trace?.enter("source");
     const from = this.#upstreamFor(repo, puller);
     if (from !== undefined) return await this.#pullThrough(from, reference, puller);
-    const found = await this.#findOrThrow(repo, reference);
+    const found = await this.#findOrThrow(repo, reference).catch((cause: unknown) => {
+      this.#expectNoBanForCache(repo, reference, puller);
+      throw cause;
+    });
     await this.#deps.gate.expectManifest(repo, found.digest, puller);
     this.#recordPull(repo, found, puller);
     return await this.#addGateWarning(repo, found);
@@ -151,18 +155,26 @@ export class PullManifest {
       this.#recordPull(repo, found, { ...puller, isHead: true });
       return await this.#addGateWarning(repo, found);
     }
+    this.#expectNoBanForCache(repo, reference, puller);
     const isKnown = (await this.#pendingWrite(repo, reference)) !== undefined;
     throw new RegistryError("MANIFEST_UNKNOWN", { ...errorDetailOf(reference), ...(isKnown ? { known: true } : {}) });
+  }
+
+  /** A cache may still have a banned manifest that is gone here, and would take a 404 for no objection. */
+  #expectNoBanForCache(repo: RepositoryName, reference: Reference, { isCaching }: PullOptions): void {
+    if (isCaching === true && reference.kind === "digest") {
+      expectNotBanned(this.#deps.policy.current(), repo, reference);
+    }
   }
 
   #upstreamFor(repo: RepositoryName, { askUpstream }: PullOptions): UpstreamRepository | undefined {
     return askUpstream === "never" ? undefined : upstreamOf(this.#deps.policy.current().upstreams, repo);
   }
 
-  #isFresh(from: UpstreamRepository, { tag }: PulledManifest): boolean {
-    return (
-      tag === undefined || this.#deps.upstreamCache.manifests.freshnessOf(from, tag.tag, tag.version)?.result === "hit"
-    );
+  #isFresh(from: UpstreamRepository, { tag, digest, version }: PulledManifest): boolean {
+    const { manifests, blocks } = this.#deps.upstreamCache;
+    if (tag === undefined) return !blocks.isDue(from, digest, version);
+    return manifests.freshnessOf(from, tag.tag, tag.version)?.result === "hit";
   }
 
   async #pullThrough(from: UpstreamRepository, reference: Reference, puller: PullOptions): Promise<PulledManifest> {
@@ -185,6 +197,9 @@ export class PullManifest {
       throw await this.#notFoundError(repo, reference, `the upstream ${upstreamName(rule)} ${why}`);
     }
 
+    if (reference.kind === "digest" && !this.#isFresh(from, found)) {
+      await upstreamCache.blocks.revalidate(from, found.digest);
+    }
     await upstreamCache.blocks.recheck(from, found.digest);
     const isRecorded = await upstreamCache.manifests.noteRead(from, found.digest, isHead);
     const signatureError = await upstreamCache.evidence.gather(from, found.digest, result === "miss", deadline);

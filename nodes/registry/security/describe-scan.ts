@@ -86,7 +86,9 @@ export async function describeScan(
     ...(results.length === 0 ? {} : { counts: countsOf(results) }),
     platforms:
       platforms.length > 0 ? platforms : [{ digest, status: "not-applicable", reason: "it is not a container image" }],
-    ...(isGated(policy.current(), repo) ? { gate: decision } : {}),
+    ...(decision.blocked || decision.warning !== undefined || isGated(policy.current(), repo)
+      ? { gate: decision }
+      : {}),
   };
 }
 

@@ -23,6 +23,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
+import type { UpstreamBlocks } from "../blocks/upstream-blocks.ts";
 import { BlockWatcher } from "./block-watcher.ts";
 import { describeScan } from "./describe-scan.ts";
 import type { EndingExceptions } from "./ending-exceptions.ts";
@@ -45,6 +46,7 @@ type SecurityDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "scanner"> & 
   readonly watchOutcomes: AnnouncePauseDeps["watchOutcomes"];
   readonly newNode: NewNode;
   readonly inUse: InUseLists;
+  readonly upstreamBlocks: UpstreamBlocks;
   readonly isRescue: boolean;
   readonly store: Store;
   readonly feed: ImageFeed;

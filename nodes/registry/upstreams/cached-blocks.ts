@@ -1,11 +1,13 @@
 /**
  * Learns of a Meridian upstream's blocks in repositories that are only cached. A block begins when the revalidation of a
- * tag is refused, and ends when a pull finds that the upstream serves the image again. In a followed repository, the
- * follower does both.
+ * tag or a digest is refused, and ends when a pull finds that the upstream serves the image again. In a followed
+ * repository, the follower does both.
  */
 import { LRUCache } from "lru-cache";
 import type { Block } from "../../../shared/api/blocks.ts";
 import { isBlockedAtUpstream, isScanPendingAtUpstream, whyBlocked } from "../../../shared/cluster/upstream-error.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { isFromUpstream, type Version } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
@@ -19,6 +21,7 @@ import { keyOf, SharedCalls, type SharedCallsDeps } from "./shared-calls.ts";
 /** How often the pulls of a blocked image ask the upstream. */
 const RECHECK_MS = 10_000;
 const RECHECKS_MAX = 5_000;
+const REVALIDATIONS_MAX = 50_000;
 
 export type CachedBlocksDeps = SharedCallsDeps &
   Pick<Ports, "clock"> & {
@@ -30,6 +33,7 @@ export class CachedBlocks {
   readonly #deps: CachedBlocksDeps;
   readonly #calls: SharedCalls<void>;
   readonly #checkedMs = new LRUCache<string, number>({ maxSize: RECHECKS_MAX, sizeCalculation: () => 1 });
+  readonly #revalidatedMs = new LRUCache<string, number>({ maxSize: REVALIDATIONS_MAX, sizeCalculation: () => 1 });
 
   constructor(deps: CachedBlocksDeps) {
     this.#deps = deps;
@@ -42,6 +46,29 @@ export class CachedBlocks {
    */
   async noteFailure(from: UpstreamRepository, digest: Digest, cause: unknown): Promise<void> {
     if (isBlock(cause)) await this.#check(from, digest);
+  }
+
+  /** Whether a pull by digest has to revalidate the manifest, whose write is `version`. Only a Meridian is asked. */
+  isDue(from: UpstreamRepository, digest: Digest, version: Version): boolean {
+    const { clock, upstreamAccess } = this.#deps;
+    if (!isFromUpstream(version) || isInFollowedRepository(from) || !upstreamAccess.isMeridian(from.rule)) return false;
+    const revalidatedMs = this.#revalidatedMs.get(keyOf(from, digest)) ?? Number.NEGATIVE_INFINITY;
+    // The manifest's write counts as a revalidation. The writing node's clock may be ahead.
+    const writtenAgoMs = Math.abs(clock.wallMs() - wallMsOf(version.hlc));
+    return Math.min(writtenAgoMs, clock.monotonicMs() - revalidatedMs) >= from.rule.tagTtlMs;
+  }
+
+  /** Asks whether the upstream has blocked an image that no tag leads to there. A failure counts as a revalidation. */
+  async revalidate(from: UpstreamRepository, digest: Digest): Promise<void> {
+    const { clock, upstreamAccess } = this.#deps;
+    if (isInFollowedRepository(from) || !upstreamAccess.isMeridian(from.rule)) return;
+    const ask = async (signal: AbortSignal): Promise<void> => {
+      await upstreamAccess
+        .resolve(from, { kind: "digest", digest }, signal)
+        .catch(async (cause: unknown) => await this.noteFailure(from, digest, cause));
+    };
+    const onEnded = (): void => void this.#revalidatedMs.set(keyOf(from, digest), clock.monotonicMs());
+    await this.#calls.join(from, `revalidate ${digest}`, ask, onEnded).timely;
   }
 
   /** Asks whether the image's block, if it has one, has ended. */

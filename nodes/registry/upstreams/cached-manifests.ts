@@ -88,7 +88,7 @@ export type CachedManifestsDeps = StoreDeps &
     readonly residency: Pick<Residency, "expectAllowed">;
   };
 
-type Deps = CachedManifestsDeps & { readonly blocks: Pick<CachedBlocks, "noteFailure"> };
+type Deps = CachedManifestsDeps & { readonly blocks: Pick<CachedBlocks, "noteFailure" | "revalidate"> };
 
 export class CachedManifests {
   readonly #deps: Deps;
@@ -263,6 +263,7 @@ export class CachedManifests {
     if (location !== undefined) {
       await recordLookups(this.#deps, from, [{ ...location, isAbsent: digest === undefined }]);
     }
+    if (resolved === undefined && localDigest !== undefined) await this.#deps.blocks.revalidate(from, localDigest);
     if (digest === undefined) return "absent";
     const key = keyOf(from, tag);
     if (digest === localDigest) {

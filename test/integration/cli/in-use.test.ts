@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
+import { createServer as createProxy, request } from "node:http";
 import { createServer } from "node:https";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
@@ -9,7 +10,7 @@ import { readCluster } from "../../../nodes/cli/commands/in-use/read-cluster.ts"
 import { launchBrowser } from "../../support/clients/browser.ts";
 import { type TypedIn, type } from "../../support/clients/cli-session.ts";
 import { PROJECT } from "../../support/deploy/programs.ts";
-import { EMPTY, image } from "../../support/fixtures/oci-fixtures.ts";
+import { artifact, EMPTY, image, index } from "../../support/fixtures/oci-fixtures.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
@@ -166,6 +167,56 @@ test("rm refuses an image in use without --force, and --dry-run says the same an
   expect(JSON.parse(out)).toEqual({ removed: `${host}/api:v1`, inUse: ["api"] });
   expect(err).toContain(`it is in use in api (eu); to undo it: meridian undelete ${host}/api:v1`);
   expect(await meridian(`rm ${host}/api --all --yes`)).toMatchObject({ exitCode: 0 });
+});
+
+test("rm spares what retention spares: the signatures of an image in use, and the index of a listed platform", async () => {
+  const named = (name: string) => image({ fields: { annotations: { name } } });
+  const [running, sibling, idle, legacy] = [named("running"), named("sibling"), named("idle"), named("legacy")];
+  const [above, unrelated] = [index([running, sibling]), index([idle])];
+  const signatures = [running, above, idle].map((subject) => artifact(subject, "application/vnd.test.signature"));
+  for (const one of [running, sibling, idle, above, unrelated, ...signatures]) {
+    await node.client.pushManifest("signed", one.digest, one, [EMPTY]);
+  }
+  const tag = `${running.digest.replace(":", "-")}.sig`;
+  await node.client.pushManifest("signed", tag, legacy, [EMPTY]);
+  await node.client.pushManifest("signed", "amd64", running, [EMPTY]);
+  await meridian("in-use report signed --region eu", { input: `${host}/signed@${running.digest}\n` });
+
+  const names = [`:${tag}`, ...[above, sibling, ...signatures, unrelated].map(({ digest }) => `@${digest}`)];
+  const exitCodes = await Array.fromAsync(
+    names,
+    async (name) => (await meridian(`rm ${host}/signed${name} --dry-run`)).exitCode,
+  );
+
+  expect(exitCodes).toEqual([5, 5, 5, 5, 5, 0, 0]);
+});
+
+test("rm goes by the lists if the node does not check them itself, and refuses if it cannot read them", async () => {
+  await runFirstOf("old");
+  let unknown = /delete-plan/;
+  await using proxy = createProxy(({ method, url = "", headers }, response) => {
+    delete headers["meridian-in-use"];
+    const path = unknown.test(url) ? "/api/v1/unknown" : url.replace(/\/images$/, "/images?force=true");
+    request(`http://${host}${path}`, { method, headers }, (reply) =>
+      reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers)),
+    ).end();
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  const address = proxy.address();
+  const old = `127.0.0.1:${typeof address === "object" && address?.port}`;
+  const rm = async (rest: string) =>
+    await meridian(`rm ${old}/${rest} --yes`, { environment: { DOCKER_CONFIG: folder.path } });
+
+  for (const name of ["old:v1", "old --all"]) {
+    expect(await rm(name), name).toMatchObject({ exitCode: 5, err: expect.stringMatching(/old \(eu\)[^]*--force/) });
+  }
+  expect(await rm("old:v2")).toMatchObject({ exitCode: 0 });
+
+  unknown = /delete-plan|in-use/;
+  for (const name of ["old:v1", "old --all"]) {
+    expect(await rm(name), name).toMatchObject({ exitCode: 1, err: expect.stringMatching(/cannot tell[^]*--force/) });
+  }
+  expect(await rm("old:v1 --force")).toMatchObject({ exitCode: 0 });
 });
 
 test("a report lists our images in containers' variables and arguments, and ignores the other names there", async () => {

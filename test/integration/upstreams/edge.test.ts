@@ -1,4 +1,6 @@
+import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
+import { createServer } from "node:http";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
@@ -121,7 +123,7 @@ test("an edge says that a gate at the hub blocks an image, and blames no login",
   ]);
 });
 
-test("so it does for the layers, which are all that a hub without accounts blocks", async () => {
+test("so it does at a hub without accounts, whose other clients may read the manifest", async () => {
   await using hub = await startConfiguredNode({ data: newData() });
   const [own, only] = [config("a"), layer("a")];
   await hub.client.pushManifest(REPO, "v1", image({ config: own, layers: [only] }), [own, only]);
@@ -134,8 +136,10 @@ test("so it does for the layers, which are all that a hub without accounts block
 
   await expect.poll(status).toMatchObject({ rules: [{ problems: [{ reference: "v1", kind: "blocked" }] }] });
   for (let pull = 0; pull < 2; pull += 1) {
-    await expectBlocked(`${edge.registry}/v2/${REPO}/blobs/${only.digest}`, hub.registry);
+    await expectBlocked(`${edge.registry}/v2/${REPO}/manifests/v1`, hub.registry);
   }
+  expect(await statusOf(edge.registry, `/v2/${REPO}/blobs/${only.digest}`)).toBe(404);
+  expect(await statusOf(hub.registry, `/v2/${REPO}/manifests/v1`)).toBe(200);
   await meridian(`sync run --server ${edge.registry}`);
   expect(await statusOf(edge.registry, `/v2/${REPO}/manifests/v1`)).toBe(403);
 });
@@ -315,4 +319,47 @@ test("an edge without accounts takes a backup, a release or a claim only from it
   }
   expect(await statusOf(edge.registry, "/api/v1/backups", "POST")).toBe(200);
   expect(await type(["gc", "claim", "eu-1", "--server", edge.registry])).toMatchObject({ exitCode: 0 });
+});
+
+test("a cache learns of a ban although its upstream lets every client push, and an edge refuses lookups too", async () => {
+  await using hub = await startConfiguredNode({ data: newData() });
+  const parts = [config("banned"), layer("banned")] as const;
+  const banned = image({ config: parts[0], layers: [parts[1]] });
+  await hub.client.pushManifest("app", "v1", banned, parts);
+  const url = `http://${hub.registry}`;
+  await using cache = await startConfiguredNode({ data: newData() });
+  await using edge = await startConfiguredNode({ data: newData(), follow: { url, every: "1s" } });
+  await meridian(`policy apply - --server ${cache.registry}`, `upstreams: [{ prefix: c, url: "${url}", tagTtl: 1s }]`);
+  const statuses = async () => [
+    await statusOf(cache.registry, "/v2/c/app/manifests/v1"),
+    await statusOf(edge.registry, "/v2/app/manifests/v1"),
+  ];
+  expect(await statuses()).toEqual([200, 200]);
+
+  await meridian(`policy apply - --yes --server ${hub.registry}`, `bans: [{ digest: "${banned.digest}" }]`);
+
+  await expect.poll(statuses, { timeout: 10_000 }).toEqual([403, 403]);
+  expect((await cache.client.get("/v2/c/app/manifests/v1")).body.toString()).toContain("the image is banned");
+  const lookups = [hub, edge].map(async ({ registry }) => await statusOf(registry, "/v2/app/manifests/v1", "HEAD"));
+  expect(await Promise.all(lookups)).toEqual([200, 403]);
+});
+
+test.each([
+  [{}, false],
+  [{ tooOldToBlock: ["shop-1"] }, true],
+])("edges calls an edge too old only if its hub does, which says %j", async (said, isTooOld) => {
+  const edge = { name: "shop-1", node: "shop-1", id: "1", state: "current", lastContact: "now", version: "1" };
+  const edges = [{ ...edge, match: "**", images: 0, behind: 0 }];
+  await using hub = createServer((_, response) => {
+    response.writeHead(200, { "content-type": "application/json", "meridian-node": "eu-1" });
+    response.end(JSON.stringify({ edges, unanswered: [], ...said }));
+  });
+  await once(hub.listen(0, "127.0.0.1"), "listening");
+  const address = hub.address();
+
+  const { exitCode, out } = await meridian(
+    `edges --server http://127.0.0.1:${typeof address === "object" && address?.port}`,
+  );
+
+  expect([exitCode, out.includes("until upgraded: shop-1")]).toEqual([0, isTooOld]);
 });

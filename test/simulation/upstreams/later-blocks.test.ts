@@ -16,6 +16,7 @@ const DAY_MS = 86_400_000;
 const REACH_MS = 17_000;
 const RULE = { match: "shop/**", blockSeverity: "high" } as const;
 const VULNERABLE = "blocked by the security policy of hub.test: the image has CVE-2099-1 (high)";
+const ADMIN = { name: "admin", may: () => true, isClusterAdmin: () => true, isClusterViewer: () => true };
 const IMAGE = alpineWithMusl("1");
 
 async function startHub() {
@@ -33,6 +34,21 @@ async function pullAt(member: Member, reference: string, repo = APP): Promise<st
 
 async function layerAt(member: Member, bytes: Buffer, repo = APP): Promise<string> {
   return await member.pull(repo, bytes).then(() => "served", messageOf);
+}
+
+/** Starts a cluster of one node that has the hub as its upstream `up`. */
+async function startDownstream(cluster: SimCluster, upstream: object) {
+  const [node, link] = [new Member(cluster, "us-1"), cluster.upstreams.hubLinkOf("us-1")];
+  link.routeTo(cluster.at("eu-1"));
+  await node.start({ config: { join: [] } });
+  const text = JSON.stringify({ upstreams: [{ prefix: "up", url: "https://hub.test", ...upstream }] });
+  await node.run(async ({ applyPolicy }) => await applyPolicy.run({ text, actor: "test" }));
+  return { node, link };
+}
+
+async function removeAt(member: Member, digest: string, repo = APP): Promise<void> {
+  const request = { repo: parseRepositoryName(repo), reference: parseReference(digest), actor: "test" };
+  await member.run(async ({ deleteManifest }) => await deleteManifest(request));
 }
 
 test("a new finding reaches an edge of an edge, also for a former release, and ends without a download", async () => {
@@ -57,8 +73,9 @@ test("a new finding reaches an edge of an edge, also for a former release, and e
   scanner.advisories.splice(0, 1, "CVE-2099-1", "CVE-2099-1");
   await world.runFor(3 * REACH_MS);
   expect(await pulls()).toEqual(Array.from({ length: 3 }, (): unknown => expect.stringContaining("CVE-2099-1 (high)")));
-  const { edges } = await hub.run(async ({ manageEdges }) => await manageEdges.list(SIGNAL));
+  const { edges, tooOldToBlock } = await hub.run(async ({ manageEdges }) => await manageEdges.list(SIGNAL));
   expect(edges).toMatchObject([{ name: "depot-1", state: "current", blocked: 2 }]);
+  expect(tooOldToBlock).toBeUndefined();
   expect(edgesTooOldToBlock([...edges, { name: "old" }])).toEqual(["old"]);
 
   await cluster.apply({ security: [{ ...RULE, ignore: [{ id: "CVE-2099-1" }] }] });
@@ -166,12 +183,8 @@ test("an idle edge lists nothing while the hub's blocks stay the same", async ()
 
 test("a cache stops serving an image that its upstream refuses, but not one whose successor is refused", async () => {
   const { cluster, world, hub, digest } = await startHub();
-  const [cache, signer, repo] = [new Member(cluster, "cache-1"), new Signer(), `up/${APP}`];
-  const link = cluster.upstreams.hubLinkOf("cache-1");
-  link.routeTo(hub);
-  await cache.start({ config: { join: [] } });
-  const text = JSON.stringify({ upstreams: [{ prefix: "up", url: "https://hub.test", tagTtl: "10s" }] });
-  await cache.run(async ({ applyPolicy }) => await applyPolicy.run({ text, actor: "test" }));
+  const [signer, repo] = [new Signer(), `up/${APP}`];
+  const { node: cache, link } = await startDownstream(cluster, { tagTtl: "10s" });
   const pulls = async () => {
     await world.runFor(11_000);
     return [
@@ -199,4 +212,100 @@ test("a cache stops serving an image that its upstream refuses, but not one whos
   await push(hub, `${APP}:${signatureTag(digest)}`, signer.sign(digest));
   await push(hub, `${APP}:v1`, built("unsigned"));
   expect(await pulls()).toEqual([digest, digest, "served"]);
+});
+
+test("a cache refuses a banned digest whose tag has moved on, or which its upstream has deleted", async () => {
+  const { cluster, world, hub, digest } = await startHub();
+  const [deleted, repo] = [await push(hub, `${APP}:v2`, built("deleted")), `up/${APP}`];
+  const { node: cache, link } = await startDownstream(cluster, { tagTtl: "10s" });
+  for (const tag of ["v1", "v2"]) await pullAt(cache, tag, repo);
+  const next = await push(hub, `${APP}:v1`, built("next"));
+  await removeAt(hub, deleted);
+  await world.runFor(11_000);
+  const pulls = async () =>
+    await Array.fromAsync(["v1", digest, "v2"], async (reference) => await pullAt(cache, reference, repo));
+  expect(await pulls()).toEqual([next, digest, deleted]);
+  link.requests.length = 0;
+  expect([await pullAt(cache, digest, repo), link.requests.filter(({ name }) => name === digest)]).toEqual([
+    digest,
+    [],
+  ]);
+
+  await cluster.apply({ bans: [{ digest }, { digest: deleted }] });
+  await world.runFor(11_000);
+
+  expect(await pulls()).toEqual([next, expect.stringContaining("banned"), expect.stringContaining("banned")]);
+});
+
+test("the ban of a manifest or a layer that the hub no longer has reaches a follower, holds offline, and ends", async () => {
+  const { cluster, world, hub, digest } = await startHub();
+  const [poisoned, gone] = [built("poisoned"), "shop/gone"];
+  const [withLayer, kept] = [await push(hub, `${gone}:v1`, poisoned), await push(hub, `${APP}:v2`, built("kept"))];
+  const { node, link } = await startDownstream(cluster, { follow: [{ match: "shop/**", every: "1h" }] });
+  await world.runFor(20_000);
+  for (const one of [digest, kept]) await removeAt(hub, one);
+  await removeAt(hub, withLayer, gone);
+  await world.runFor(20_000);
+  const pulls = async () => [
+    await pullAt(node, digest, `up/${APP}`),
+    await pullAt(node, withLayer, `up/${gone}`),
+    await pullAt(node, kept, `up/${APP}`),
+  ];
+
+  const layer = poisoned[1][1]?.digest ?? "";
+  await cluster.apply({
+    bans: [{ digest, reason: "secret" }, { digest: layer }, { digest: kept, match: "hidden/**" }],
+  });
+  await world.runFor(REACH_MS);
+  const refused = [expect.stringContaining(`${digest} (banned)`), expect.stringContaining(`${layer} (banned)`), kept];
+  expect(await pulls()).toEqual(refused);
+  const listed = await hub.run(async ({ listDigests }) => await listDigests.withVersions(parseRepositoryName(APP)));
+  expect(listed.bans).toHaveLength(2);
+  expect(JSON.stringify(listed)).not.toMatch(/secret|hidden|sha256/);
+
+  link.routeTo(undefined);
+  await node.crash();
+  await node.start({ config: { join: [] } });
+  expect(await pulls()).toEqual(refused);
+
+  link.routeTo(hub);
+  await cluster.apply({ bans: [] });
+  await world.runFor(3 * REACH_MS);
+  expect(await pulls()).toEqual([digest, withLayer, kept]);
+});
+
+test("a follower without rules of its own reports its upstream's grace period and block, as its pulls meet them", async () => {
+  const { cluster, world, scanner, digest } = await startHub();
+  scanner.advisories.length = 0;
+  await cluster.apply({ security: [{ ...RULE, grace: "2m" }] });
+  const { node } = await startDownstream(cluster, { follow: [{ match: "shop/**" }] });
+  await world.runFor(20_000);
+  const [repo, viewer] = [parseRepositoryName(`up/${APP}`), { caller: ADMIN, host: "us.test" }];
+  const list = { list: "site", region: "us", images: [{ reference: `us.test/${repo}:v1` }], platforms: [] };
+  await node.run(
+    async ({ reportInUse }) => await reportInUse({ ...list, caller: ADMIN, hosts: [viewer.host] }, SIGNAL),
+  );
+  const reports = async () =>
+    await node.run(async ({ describeInUse, describeScan }) => {
+      const { canStart, blocked } = await describeInUse.one("site", viewer, SIGNAL);
+      const { gate } = await describeScan({ repo, digest: parseDigest(digest) }, false, SIGNAL);
+      return { canStart, blocked, status: describeInUse.problems(viewer)[0]?.blocked, gate };
+    });
+  expect(await reports()).toEqual({ canStart: "yes" });
+
+  scanner.advisories.push("CVE-2099-1", "CVE-2099-2");
+  await world.runFor(60_000);
+  const reason: unknown = expect.stringMatching(/CVE-2099-1.*hub.test/);
+  const graceEndsAt: unknown = expect.any(String);
+  const coming = [{ image: `${repo}:v1`, reason, graceEndsAt }];
+  expect(await reports()).toMatchObject({ canStart: "yes", blocked: coming, status: coming, gate: { graceEndsAt } });
+  const { gateWarning } = await node.run(
+    async ({ pullManifest }) => await pullManifest.run(repo, parseReference("v1")),
+  );
+  expect(gateWarning).toContain("blocks this from");
+
+  await world.runFor(120_000);
+  const blocked = [{ image: `${repo}:v1`, reason }];
+  const gate = { blocked: true, reason: await pullAt(node, "v1", repo) };
+  expect(await reports()).toEqual({ canStart: "no", blocked, status: blocked, gate });
 });

@@ -2,7 +2,7 @@ import { Argument } from "commander";
 import { EDGES_API, type EdgeJson, type EdgesJson } from "../../../../shared/api/edges.ts";
 import { formatSize, pluralize } from "../../../../shared/format.ts";
 import { deltaMissesText } from "../../../../shared/status/delta-text.ts";
-import { edgeLabel, edgesTooOldToBlock, tooOldToBlockText } from "../../../../shared/status/edges.ts";
+import { edgeLabel, tooOldToBlockText } from "../../../../shared/status/edges.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
 import { usageError } from "../../terminal/cli-error.ts";
@@ -44,14 +44,14 @@ async function remove(edge: string, options: ServerOptions, session: Session): P
   if (mayRun) note(session, options.quiet, "if it still runs, its next report lists it again");
 }
 
-function edgesText({ edges, unanswered }: EdgesJson): string {
+function edgesText({ edges, unanswered, tooOldToBlock = [] }: EdgesJson): string {
   const table =
     edges.length === 0
       ? `no edge has reported; ${manualPath("docs/edges.md")} shows how to add one\n`
       : edgesTable(edges);
   const alerts = [
     ...(unanswered.length === 0 ? [] : [`${unanswered.join(", ")} did not answer, and may have newer reports`]),
-    ...[tooOldToBlockText(edgesTooOldToBlock(edges)) ?? []].flat(),
+    ...[tooOldToBlockText(tooOldToBlock) ?? []].flat(),
     ...edges.flatMap(({ name, problem }) => (problem === undefined ? [] : [`${name}: ${problem}`])),
   ];
   const misses = edges.flatMap(({ name, deltas }) => {

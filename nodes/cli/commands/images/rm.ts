@@ -5,13 +5,13 @@ import { describeIndexes, describeUnsigned, pluralize } from "../../../../shared
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { formatForApi } from "../../../../shared/oci/image-name.ts";
 import type { Tag } from "../../../../shared/oci/reference.ts";
-import { describeLists } from "../../../../shared/status/in-use-text.ts";
+import { describeLists, FORCE_HINT } from "../../../../shared/status/in-use-text.ts";
 import { unconfirmedWarnings } from "../../../../shared/status/unconfirmed-text.ts";
 import { removeManifest } from "../../../platform/registry-client/referrers.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImageWithApi, type ImageWithApi } from "../../remote/find-server.ts";
 import { readLists } from "../../remote/in-use-lists.ts";
-import { CliError, EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, hasExitCode, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm, willAsk } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -69,7 +69,14 @@ async function removeImage(managed: ImageWithApi, options: RmOptions, session: S
   const effects = effectsOf(image, uses);
   const isMeridian = await ignoreErrors([EXIT.denied], image.client.checkIsMeridian(image.repo, session.signal));
   const plan = await planOf(managed, isMeridian !== false, options, session.signal);
-  const lists = isMeridian === true ? await listsOfImage(managed, session.signal) : [];
+  // Without a plan, nothing shows that the node checks the lists itself.
+  const mustDecide = isMeridian === true && plan === undefined && options.force !== true;
+  const lists = isMeridian === true ? await listsOrRefusal(listsOfImage(managed, session.signal), mustDecide) : [];
+  if (mustDecide && lists.length > 0) {
+    // A list may name an image that is missing.
+    await image.client.resolve(image.repo, reference, session.signal);
+    throw inUseError("the image is", lists, image.fullName);
+  }
   const concerns = [
     ...(effects.length === 0 ? [] : [`Removing the manifest ${effects.join(", and ")}.`]),
     ...(isMeridian === false ? [`${image.host} is no Meridian, so meridian undelete cannot undo this.`] : []),
@@ -116,8 +123,8 @@ async function removeImage(managed: ImageWithApi, options: RmOptions, session: S
 }
 
 /**
- * Fails before any question is asked if the image is in use. Other failures are left to the delete itself, which needs no
- * management API. A dry run has only this check, so it fails for all of them.
+ * Fails before any question is asked if the image is in use. Other failures are left to the delete itself. A dry
+ * run has only this check, so it fails for all of them.
  */
 async function planOf(
   { client, image }: ImageWithApi,
@@ -137,10 +144,27 @@ async function planOf(
   return await ignoreErrors(others, client.request(TAGS_API.planDelete, { ...call, attemptsMax: 1 }, signal));
 }
 
-/** Returns no list if the registry cannot tell, which must not prevent a delete. */
 async function listsOfImage({ client, image }: ImageWithApi, signal: AbortSignal): Promise<readonly InUseListJson[]> {
   const call = { query: { image: formatForApi(image.name) }, attemptsMax: 1 };
-  return (await ignoreErrors(Object.values(EXIT), client.request(IN_USE_API.lists, call, signal)))?.lists ?? [];
+  return (await client.request(IN_USE_API.lists, call, signal)).lists;
+}
+
+/** If the lists cannot be read, fails if the delete depends on them, and returns none otherwise. */
+async function listsOrRefusal<List>(reading: Promise<readonly List[]>, areNeeded: boolean): Promise<readonly List[]> {
+  if (!areNeeded) return (await ignoreErrors(Object.values(EXIT), reading)) ?? [];
+  try {
+    return await reading;
+  } catch (cause) {
+    if (!hasExitCode(cause, EXIT.notFound, EXIT.failed)) throw cause;
+    const what = `cannot tell whether it is in use, so nothing was removed: ${cause.message}`;
+    const hint = "use an address that serves /api/v1, or add --force to remove it without that check";
+    throw new CliError({ exitCode: EXIT.failed, what, where: cause.where, hint, cause });
+  }
+}
+
+function inUseError(subject: string, lists: readonly InUseListJson[], where: string): CliError {
+  const what = `${subject} in use in ${safeText(describeLists(lists))}`;
+  return new CliError({ exitCode: EXIT.conflict, what, where, hint: FORCE_HINT });
 }
 
 function inUseField(lists: readonly InUseListJson[]): { readonly inUse?: readonly string[] } {
@@ -203,10 +227,11 @@ async function removeRepository({ client, image }: ImageWithApi, options: RmOpti
     };
     return await client.request(DELETED_API.deleteRepository, call, session.signal);
   };
-  const allLists = (await ignoreErrors(Object.values(EXIT), readLists(client, session.signal))) ?? [];
+  const allLists = await listsOrRefusal(readLists(client, session.signal), options.force !== true);
   const lists = allLists.filter(({ images }) =>
     images.some(({ name, state }) => name === image.repo && state !== "missing"),
   );
+  if (lists.length > 0 && options.force !== true) throw inUseError("some of its images are", lists, where);
   const inUse = lists.length === 0 ? "" : `, some in use in ${safeText(describeLists(lists))}`;
   if (options.dryRun === true) {
     const found = await remove({ dryRun: "true" });

@@ -1,8 +1,8 @@
 /**
- * Decides whether an image may be served, by the policy's `security` and `bans` sections. Clients, edges, exports,
- * caches, `wait`, `in-use` and the console all get their answer here. Each node decides by itself, from replicated
- * metadata. A cached decision is invalidated by a change of the store rows that it read, of the date (vulnerability
- * exceptions expire) or of the rules, and by the end of a grace period.
+ * Decides whether an image may be served, by the policy's `security` and `bans` sections, and by the blocks of a
+ * Meridian upstream. Clients, edges, exports, caches, `wait`, `in-use` and the console all get their answer here. Each
+ * node decides by itself, from replicated metadata. A cached decision is invalidated by a change of the store rows that
+ * it read, of the date (vulnerability exceptions expire) or of the rules, and by the end of a grace period.
  *
  * No decision depends on which members are up. They only explain why an image has no scan result yet.
  */
@@ -26,11 +26,14 @@ import { withTimeout } from "../../../cluster/runtime/deadline.ts";
 import type { Classifier } from "../../../cluster/scanning/classifier.ts";
 import type { FirstScans } from "../../../cluster/scanning/first-scans.ts";
 import type { Ports } from "../../../ports/ports.ts";
+import type { ManifestName } from "../../../storage/images/repository-graph.ts";
+import { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 import { QueryCache } from "../../../storage/reader/query-cache.ts";
 import type { RowSource } from "../../../storage/rows/view.ts";
+import type { UpstreamBlocks } from "../../blocks/upstream-blocks.ts";
 import { type Decision, evaluate, type Read } from "./evaluate.ts";
 import type { SignatureVerifier } from "./signature-verifier.ts";
-import { type Recipient, refusalOf, scanHindered, type Violation, warningOf } from "./violation.ts";
+import { type Recipient, refusalOf, scanHindered, upstreamViolation, type Violation, warningOf } from "./violation.ts";
 
 /** The cache also holds the keys of the rows that were read, which for a blocked base layer are those of many images. */
 const CACHE = { bytesMax: 32 * 1024 * 1024, bytesOf: ({ manifestsRead }: Decision) => 512 * (1 + manifestsRead) };
@@ -57,6 +60,7 @@ const PASSED: Decision = { violation: undefined, awaited: [], manifestsRead: 0 }
 type GateDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly rows: RowSource;
   readonly policy: Pick<PolicyView, "current">;
+  readonly upstreamBlocks: Pick<UpstreamBlocks, "of" | "find" | "isKnownToPass" | "isEmpty">;
   readonly verifier: SignatureVerifier;
   readonly classifier: Classifier;
   readonly firstScans: FirstScans;
@@ -77,8 +81,14 @@ export class Gate {
     this.#decisions = new QueryCache(deps.rows, CACHE);
   }
 
+  /** `false` if there is no rule, no ban and no block by an upstream. */
+  get mayRefuse(): boolean {
+    return hasGates(this.#deps.policy.current()) || !this.#deps.upstreamBlocks.isEmpty;
+  }
+
   /** Answers synchronously from the cache. `false` may mean unknown, so call `check` then. */
-  isKnownToPass(kind: CheckKind, repo: RepositoryName, digest: Digest): boolean {
+  isKnownToPass(kind: "manifest" | "blob", repo: RepositoryName, digest: Digest): boolean {
+    if (!this.#deps.upstreamBlocks.isKnownToPass(kind, repo, digest)) return false;
     const decision = this.#known({ kind, repo, digest });
     return decision !== undefined && decision.violation === undefined;
   }
@@ -86,25 +96,37 @@ export class Gate {
   /** Returns why the read is refused. For `warning`, returns what to warn of: also a block that is still to come. */
   async check(kind: CheckKind, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
     const coming = kind === "warning" ? await this.comingBlock("manifest", repo, digest) : undefined;
-    const found = coming ?? (await this.#decision({ kind, repo, digest })).violation;
+    const found = coming ?? (await this.#withUpstream({ kind, repo, digest })).violation;
     return found?.reason === "pending" ? this.#explainPending(repo, found) : found;
   }
 
   /** Returns the violation for which a read that passes now will be refused when its grace period ends. */
   async comingBlock(kind: CheckKind, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
-    const { violation, inGrace } = await this.#decision({ kind, repo, digest });
+    const { violation, inGrace } = await this.#withUpstream({ kind, repo, digest });
     return violation === undefined ? inGrace : undefined;
   }
 
   /** Like `check`, but first waits up to `waitMs` for pending first scans, which it moves to the front. */
   async checkAfterScan(request: CheckRequest, waitMs: number): Promise<Violation | undefined> {
     const { kind, repo, digest } = request;
-    await this.#deps.firstScans.waitFor(repo, async () => (await this.#decision(request)).awaited, waitMs);
+    await this.#deps.firstScans.waitFor(repo, async () => (await this.#withUpstream(request)).awaited, waitMs);
     return await this.check(kind, repo, digest);
+  }
+
+  /** Returns why these bans of digests, which need not be the policy's, would refuse a manifest. */
+  async checkBans(
+    image: ManifestName,
+    digest: GateRules["bans"]["digest"],
+    signal: AbortSignal,
+  ): Promise<Violation | undefined> {
+    const deps = { ...this.#deps, reader: new MetadataReader(this.#deps.rows.view) };
+    const rules = { rules: [], bans: { digest, vulnerability: new Map() }, nowMs: deps.clock.wallMs() };
+    return (await evaluate(deps, { ...image, kind: "manifest" }, rules, signal)).violation;
   }
 
   /** Like `check` for a warning, but synchronous. Returns `undefined` on a cache miss. */
   cachedWarning(repo: RepositoryName, digest: Digest): Pick<Decision, "violation"> | undefined {
+    if (this.#deps.upstreamBlocks.of(repo, digest) !== undefined) return undefined;
     const enforced = this.#known({ kind: "manifest", repo, digest });
     if (enforced?.inGrace !== undefined && enforced.violation === undefined) return { violation: enforced.inGrace };
     return enforced && this.#known({ kind: "warning", repo, digest });
@@ -145,6 +167,19 @@ export class Gate {
     if (nowMs < (decision?.inGrace?.graceEndsMs ?? Infinity)) return decision;
     this.#decisions.delete(key);
     return undefined;
+  }
+
+  /** An upstream's blocks are in memory, so only the decision by the own policy is cached. */
+  async #withUpstream(request: CheckRequest): Promise<Decision> {
+    const { upstreamBlocks } = this.#deps;
+    const { kind, repo, digest } = request;
+    const block =
+      kind === "warning" || upstreamBlocks.isEmpty ? undefined : await upstreamBlocks.find(kind, repo, digest);
+    if (block === undefined) return await this.#decision(request);
+    const found = upstreamViolation(block);
+    if (found.graceEndsMs === undefined) return { ...PASSED, violation: found };
+    const own = await this.#decision(request);
+    return (own.inGrace?.graceEndsMs ?? Infinity) < found.graceEndsMs ? own : { ...own, inGrace: found };
   }
 
   /** Concurrent callers share one check. */

@@ -2,7 +2,7 @@
  * Applies the gate's decisions to a pull, with the exemptions that depend on the caller. Callers with write permission
  * may read a blocked manifest (to sign, tag or delete it), its config (to build an index) and build caches. Nobody gets
  * a layer of a blocked image, except an administrator in rescue mode, where the policy cannot be changed and nothing
- * can be scanned or signed.
+ * can be scanned or signed. A cache or a follower is never exempt, whatever its login may do: it would serve its copy.
  *
  * With accounts off, every client has write permission, so some part of each blocked image must stay refused.
  *
@@ -15,6 +15,8 @@ import { type Descriptor, isExternal, isSupported } from "../../../../shared/oci
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../../shared/policy/policy.ts";
+import { isHub } from "../../../../shared/policy/sections/upstreams.ts";
 import { buildCacheOf } from "../../../../shared/security/build-cache.ts";
 import type { Accounts } from "../../../cluster/accounts.ts";
 import type { RequestDeadline } from "../../../cluster/runtime/request-deadline.ts";
@@ -22,7 +24,6 @@ import type { RequestTrace } from "../../../cluster/runtime/request-trace.ts";
 import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import type { Residency } from "../../../cluster/transfer/residency.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
-import type { UpstreamBlocks } from "../../blocks/upstream-blocks.ts";
 import type { CheckRequest, Gate } from "./gate.ts";
 import { isRejectedForContent, type Recipient, type Violation } from "./violation.ts";
 
@@ -51,7 +52,7 @@ export type Puller = {
 
 type PullGateDeps = {
   readonly gate: Gate;
-  readonly upstreamBlocks: Pick<UpstreamBlocks, "isKnownToPass" | "expectManifest" | "expectBlob">;
+  readonly policy: Pick<PolicyView, "current">;
   readonly residency: Pick<Residency, "expectAllowed">;
   readonly reader: MetadataReader;
   readonly accounts: Pick<Accounts, "phase">;
@@ -67,16 +68,14 @@ export class PullGate {
 
   /** Whether a cached decision allows the read for every caller. */
   isKnownToPass(part: "manifest" | "blob", repo: RepositoryName, digest: Digest): boolean {
-    const { gate, upstreamBlocks } = this.#deps;
-    return gate.isKnownToPass(part, repo, digest) && upstreamBlocks.isKnownToPass(part, repo, digest);
+    return this.#deps.gate.isKnownToPass(part, repo, digest);
   }
 
   /** @throws {RegistryError} as `Gate.enforce` does, or `UNAUTHORIZED` if a token with another scope would pass. */
   async expectManifest(repo: RepositoryName, digest: Digest, puller: Puller): Promise<void> {
-    const { caller, isLookup = false, onBlocked } = puller;
+    const { caller, onBlocked } = puller;
     if (this.#isRescueAdmin(caller)) return;
     using _ = puller.trace?.enter("gate");
-    this.#deps.upstreamBlocks.expectManifest(repo, digest, puller);
     let violation = await this.#deps.gate.check("manifest", repo, digest);
     if (violation?.reason === "pending") {
       if (this.#skipsScanOfManifest(repo, puller)) return;
@@ -88,8 +87,7 @@ export class PullGate {
     }
     if (violation === undefined) return;
     onBlocked?.();
-    const hasExemptions = isLookup || this.#deps.accounts.phase !== "off" || !isRejectedForContent(violation);
-    this.#refuseUnless(hasExemptions ? ["push", "delete"] : [], puller, repo, violation);
+    this.#refuseUnless(this.#rightsToRead(violation, puller), puller, repo, violation);
   }
 
   /** @throws {RegistryError} as `expectManifest` does. */
@@ -97,7 +95,6 @@ export class PullGate {
     const { caller } = puller;
     if (this.#isRescueAdmin(caller)) return;
     using _ = puller.trace?.enter("gate");
-    await this.#deps.upstreamBlocks.expectBlob(repo, digest);
     let violation = await this.#deps.gate.check("blob", repo, digest);
     if (violation?.reason === "pending") {
       if (this.#isPusher(repo, caller) && (await this.#isExemptConfig(repo, digest))) return;
@@ -109,6 +106,14 @@ export class PullGate {
         ? this.#deps.accounts.phase !== "off"
         : !isRejectedForContent(violation) && (await this.#isExemptConfig(repo, digest));
     this.#refuseUnless(hasExemptions ? ["push"] : [], puller, repo, violation);
+  }
+
+  /** Returns the permissions with which a caller may read a blocked manifest. */
+  #rightsToRead(violation: Violation, { isLookup = false }: Puller): readonly Permission[] {
+    const { accounts, policy } = this.#deps;
+    // Nobody can push to a cache, or delete at an edge.
+    if (violation.reason === "upstream") return isLookup && !policy.current().upstreams.some(isHub) ? ["delete"] : [];
+    return isLookup || accounts.phase !== "off" || !isRejectedForContent(violation) ? ["push", "delete"] : [];
   }
 
   #skipsScanOfManifest(repo: RepositoryName, puller: Puller): boolean {
@@ -145,7 +150,7 @@ export class PullGate {
   }
 
   #refuseUnless(rights: readonly Permission[], puller: Puller, repo: RepositoryName, violation: Violation): void {
-    const { caller } = puller;
+    const caller = puller.isCaching === true || puller.isFollowing === true ? undefined : puller.caller;
     if (rights.some((right) => caller?.may(right, repo) === true)) return;
     // cosign, crane and podman read with a token for `pull`, and ask for more only when they are challenged.
     for (const right of rights) caller?.requireScope(right, repo, violation.message);

@@ -192,7 +192,7 @@ describe("rm", () => {
     const removals = inTurn(/^DELETE/, ...answers.map((answer) => () => ({ ...answer, headers })));
     vendor.fault = (request, serve) => removals(request, serve) ?? (request.url.pathname === "/v2/" ? {} : { headers });
 
-    expect(await run("rm --all --yes THERE/app")).toMatchObject(saying(exitCode, said));
+    expect(await run("rm --all --yes --force THERE/app")).toMatchObject(saying(exitCode, said));
   });
 
   test.each<[string, Scripted, string]>([

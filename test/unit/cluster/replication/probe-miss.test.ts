@@ -98,7 +98,7 @@ test("a node that cannot record what a peer has answers 503 instead of 404, unle
     policy: { current: () => DEFAULT_POLICY },
     upstreamCache: {
       manifests: { ensure: unused, freshnessOf: unused, noteRead: unused },
-      blocks: { recheck: unused },
+      blocks: { recheck: unused, isDue: unused, revalidate: unused },
       evidence: { gather: unused },
     },
     upstreamAccess: { noteManifest: unused },
