@@ -106,7 +106,8 @@ const PARAMETERS: Record<string, string> = {
   list: "prod",
   id: backup.id,
 };
-const QUERY = "image=team/app:v1&repository=team/app&who=ci&follow=false&since=1d&nodes=eu-1&region=eu&version=1";
+const QUERY =
+  "image=team/app:v1&repository=team/app&who=ci&follow=false&since=1d&nodes=eu-1&region=eu&version=1&match=**";
 const GRANT = { who: "ci", rights: ["pull", "view"], match: "team/**" };
 /** A valid body for each route that reads it before it can refuse, or that a viewer may call. */
 const BODIES: Record<string, object> = {
