@@ -1,7 +1,10 @@
 /**
  * Holds the *cluster keys*: the signing keys, and the keys that encrypt secrets. The metadata has only their IDs, so
- * neither the op log nor a backup has anything that signs or decrypts. A node keeps exactly the keys that its documents
- * name. It fetches a missing one from the other members, and erases one that is named no more.
+ * neither the op log nor a backup has anything that signs or decrypts. A node keeps the keys that its documents name. It
+ * fetches a missing one from the other members, and erases one when it sees its document replaced or removed.
+ *
+ * A key file that no document names at the start is kept, because the store may be the wrong one: empty after a missed
+ * mount, or older than the files. So a crash just before an erasure leaves that file until the node leaves.
  *
  * Each version of a secret has a key of its own. With one key for all, an eviction would have to encrypt every secret
  * again, which would race with `secret set` in a partition. And old versions, which stay in op logs and backups, would
@@ -52,8 +55,8 @@ export class KeyRing {
   readonly #keys = new Map<string, Uint8Array>();
   /** By the ID of each key file, whether it is known to be intact and durable. */
   readonly #files = new Map<string, boolean>();
-  /** New keys whose documents are not committed yet. */
-  readonly #drafts = new Set<string>();
+  /** Keys that no document has named since the start: new ones before their commit, and those of the files. */
+  readonly #unnamed = new Set<string>();
   readonly #listeners = new Listeners();
   readonly #fileChanges = new Mutex();
   readonly #mayFetch = new Notifier();
@@ -67,7 +70,9 @@ export class KeyRing {
     for (const [id, key] of files) {
       const isIntact = clusterKeyIdOf(key) === id;
       this.#files.set(id, isIntact);
-      if (isIntact) this.#keys.set(id, key);
+      if (!isIntact) continue;
+      this.#keys.set(id, key);
+      this.#unnamed.add(id);
     }
     this.#update();
 
@@ -96,14 +101,14 @@ export class KeyRing {
   create(): { readonly id: string; readonly key: Uint8Array } {
     const key = this.#deps.random.bytes(CLUSTER_KEY_BYTES);
     const id = clusterKeyIdOf(key);
-    this.#drafts.add(id);
+    this.#unnamed.add(id);
     this.#keys.set(id, key);
     return { id, key };
   }
 
-  /** Drops a key of `create`, unless a document names it. After a failed sync, only the next start can tell that. */
+  /** Drops a key of `create`, unless a document names it. After a failed sync that is unknown, so it stays. */
   discard(id: string): void {
-    if (this.#deps.metadata.fenceReason() === undefined && this.#drafts.delete(id)) this.#update();
+    if (this.#deps.metadata.fenceReason() === undefined && this.#unnamed.delete(id)) this.#update();
   }
 
   /** Makes the files hold the keys in memory, and no others. @throws {RegistryError} `UNAVAILABLE` if the disk fails. */
@@ -174,13 +179,13 @@ export class KeyRing {
     return failure === undefined;
   }
 
-  /** Drops the keys that no document names. A node that has left drops all. */
+  /** Drops the keys that a document has named, and none names now. A node that has left drops all. */
   #update(): void {
     const { hasLeft } = this.#deps.membership;
     const versions = hasLeft ? [] : this.#views.flatMap((view) => view.all()).flatMap((one) => one.versions);
     this.#named = new Set(versions.flatMap(({ value }) => value?.clusterKey ?? []));
-    for (const id of this.#drafts) if (hasLeft || this.#named.has(id)) this.#drafts.delete(id);
-    for (const id of this.#keys.keys()) if (!this.#named.has(id) && !this.#drafts.has(id)) this.#keys.delete(id);
+    for (const id of this.#unnamed) if (hasLeft || this.#named.has(id)) this.#unnamed.delete(id);
+    for (const id of this.#keys.keys()) if (!this.#named.has(id) && !this.#unnamed.has(id)) this.#keys.delete(id);
     this.#fetchSoon();
     this.#mayWrite.notify();
     this.#listeners.notify();
