@@ -36,6 +36,7 @@ import { markStarted, markStarting } from "../level/level-tables.ts";
 import type { WatchTablesDeps } from "../level/watch-tables.ts";
 import { codeOf } from "../system/system-error.ts";
 import { systemRandom } from "../system/system-random.ts";
+import { expectAccess, isPermissionError } from "./expect-access.ts";
 import { FileDisk } from "./file-disk.ts";
 import { readFormat, upgrade } from "./format.ts";
 import { keyFilesIn } from "./key-files.ts";
@@ -59,7 +60,6 @@ const STORE_DIRECTORY = "meta";
 /** This file exists while `meridian restore` is filling the data directory. */
 export const RESTORE_MARKER = "restore.incomplete";
 const LOCK_OWNER_FILE = "holder.json";
-const PERMISSION_ERRORS: ReadonlySet<string> = new Set(["EACCES", "EPERM"]);
 const CHOWN_HINT = "if another user restored it, make the node's user own all of it with chown -R";
 
 type StoreDeps = Required<Pick<JournaledKvDeps, "reserve" | "telemetry" | "isUsed">> & {
@@ -98,7 +98,7 @@ async function explainingPermissions<Result>(root: string, work: () => Promise<R
   try {
     return await work();
   } catch (cause) {
-    if (!(cause instanceof Error) || !PERMISSION_ERRORS.has(codeOf(cause) ?? "")) throw cause;
+    if (!isPermissionError(cause)) throw cause;
     throw new DataDirectoryError(`cannot use the data directory ${root}: ${cause.message}; ${CHOWN_HINT}`, { cause });
   }
 }
@@ -116,6 +116,7 @@ async function inspect(root: string, nodeName: string | undefined) {
   const isUsed = format !== undefined || hasLegacySpares;
   if (!isUsed) await expectNoBackup(root);
   if (!isUsed && nodeName !== undefined) await expectOwnVolume(root, nodeName);
+  await expectAccess(root);
   return { format, hasLegacySpares, isUsed };
 }
 
@@ -190,7 +191,7 @@ async function expectWritable(root: string, prepare: () => Promise<boolean>): Pr
       throw new DataDirectoryError(`the data directory ${root} ${why}`, { cause });
     }
     const why = codeOf(cause) ?? String(cause);
-    const hint = exists && PERMISSION_ERRORS.has(why) ? `; ${CHOWN_HINT}` : "";
+    const hint = exists && isPermissionError(cause) ? `; ${CHOWN_HINT}` : "";
     throw new DataDirectoryError(`cannot write the data directory ${root}: ${why}${hint}`, { cause });
   }
 }

@@ -1,7 +1,7 @@
 import { chmod, mkdir, readdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { openDataDirectory } from "../../../../nodes/platform/data-directory/data-directory.ts";
+import { inspectDataDirectory, openDataDirectory } from "../../../../nodes/platform/data-directory/data-directory.ts";
 import { SILENT } from "../../../support/fixtures/metadata-fixture.ts";
 import { needs } from "../../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../../support/temporary-folder.ts";
@@ -149,6 +149,27 @@ describe("a data directory", () => {
     await expect(openDataDirectory(root, SILENT)).rejects.toThrow(
       /^cannot use the data directory .*: EACCES: .*format.json'; .* chown -R$/,
     );
+  });
+
+  test.for(["meta", "journal", "keys", `keys/${"0".repeat(64)}`])(
+    "whose %s belongs to another user fails the check as it fails the start",
+    needs("linux"),
+    async (name) => {
+      await mkdir(join(root, name, ".."), { recursive: true });
+      await expect(inspectDataDirectory(root, "cluster/eu-1")).resolves.toMatchObject({ isUsed: false });
+      await symlink("/proc/sys/vm/compact_memory", join(root, name));
+      const refusal = new RegExp(`^cannot use the data directory .*: EACCES: .*${name}'; .* chown -R$`);
+
+      await expect(inspectDataDirectory(root, "cluster/eu-1")).rejects.toThrow(refusal);
+      await expect(openDataDirectory(root, SILENT)).rejects.toThrow(refusal);
+    },
+  );
+
+  test("may have a volume's lost+found among its keys", needs("linux"), async () => {
+    await mkdir(join(root, "keys"), { recursive: true });
+    await symlink("/proc/sys/vm/compact_memory", join(root, "keys", "lost+found"));
+
+    await expect(inspectDataDirectory(root, "cluster/eu-1")).resolves.toMatchObject({ isUsed: false });
   });
 
   test(
