@@ -25,6 +25,8 @@ import { StartError } from "./start-error.ts";
 const RELOAD_MS = 2_000;
 
 type ReadAuthFiles = Pick<Htpasswd, "users"> & {
+  /** `undefined` without an htpasswd file, which is not the same as an empty one. */
+  readonly isBroken: Htpasswd["isBroken"] | undefined;
   readonly adminPassword: string | undefined;
   readonly htpasswdText: string;
 };
@@ -47,10 +49,10 @@ export async function loadAuthFiles(
     accounts.initialAdminHash = await hasher.hash(initialPassword, node);
     await hasher.close();
   }
-  const { adminPassword, htpasswdText, users } = await readAuthFiles(config, log);
+  const { adminPassword, htpasswdText, users, ...atStart } = await readAuthFiles(config, log);
   const adminFingerprint = adminPassword === undefined ? undefined : fingerprintOf(adminPassword, `${cluster}/${node}`);
   let text = htpasswdText;
-  directory.setFiles({ adminPassword, adminFingerprint, htpasswd: users });
+  directory.setFiles({ adminPassword, adminFingerprint, htpasswd: users, ...atStart });
 
   const loadJobsToken =
     jobsTokenFile === undefined ? undefined : jobsTokenLoader(jobsTokenFile, { directory, log, adminPassword });
@@ -64,7 +66,10 @@ export async function loadAuthFiles(
     text = latest;
     const { users: htpasswd, problems, isBroken } = parseHtpasswd(text);
     directory.setFiles({ adminPassword, adminFingerprint, htpasswd, isBroken });
-    log(problems.length > 0 ? "warn" : "info", "reloaded the htpasswd file", { users: htpasswd.length, problems });
+    log(problems.length > 0 || text === "" ? "warn" : "info", "reloaded the htpasswd file", {
+      users: htpasswd.length,
+      problems,
+    });
   };
   const onFailure = (cause: unknown): void =>
     log("warn", "cannot reload the htpasswd file", { problem: messageOf(cause) });
@@ -100,10 +105,11 @@ export async function readAuthFiles({ auth }: NodeConfig, log: Telemetry["log"])
   const htpasswdText = htpasswdFile === undefined ? "" : await withKey("htpasswdFile", readTextFile(htpasswdFile));
   const {
     users,
+    isBroken,
     problems: [problem],
   } = parseHtpasswd(htpasswdText);
   if (problem !== undefined) throw unusableFileError("htpasswdFile", htpasswdFile, problem);
-  return { adminPassword, htpasswdText, users };
+  return { adminPassword, htpasswdText, users, isBroken: htpasswdFile === undefined ? undefined : isBroken };
 }
 
 /** @throws {StartError} */

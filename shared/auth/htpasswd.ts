@@ -5,8 +5,14 @@ const BCRYPT = /^\$2[aby]\$(?:0[4-9]|1[0-7])\$[./A-Za-z0-9]{53}$/;
 export type Htpasswd = {
   readonly users: Providers["htpasswd"];
   readonly problems: readonly string[];
-  /** Whether an invalid line may be meant for this name. In a file of only invalid lines, that holds for any name. */
-  readonly isBroken: (name: string) => boolean;
+  /**
+   * Whether the file may have lost `name`, one of its `earlier` names, by accident: an invalid line may be meant for it,
+   * all lines are invalid, or the file is empty.
+   *
+   * A failed rewrite and the deletion of the last line both leave zero bytes, so only the earlier content can tell them
+   * apart. `htpasswd -D` deletes one line at a time, so an empty file counts as a deletion if it had one name.
+   */
+  readonly isBroken: (name: string, earlier: readonly string[]) => boolean;
 };
 
 /** Parses Apache's format, bcrypt only. A problem names its line and never quotes it: it might hold a password. */
@@ -24,7 +30,8 @@ export function parseHtpasswd(text: string): Htpasswd {
     else users.set(name, hash);
   }
   const isUnreadable = users.size === 0 && problems.length > 0;
-  const isBroken = (name: string): boolean => isUnreadable || (named.has(name) && !users.has(name));
+  const isBroken: Htpasswd["isBroken"] = (name, earlier) =>
+    isUnreadable || (text === "" && earlier.length > 1) || (named.has(name) && !users.has(name));
   return { users: Array.from(users, ([name, hash]) => ({ name, hash })), problems, isBroken };
 }
 
@@ -38,7 +45,7 @@ export function brokenUsersRecord(
   published: Providers | undefined,
   isBroken: Htpasswd["isBroken"] | undefined,
 ): Pick<Providers, "brokenUsers"> {
-  const brokenUsers =
-    published === undefined || isBroken === undefined ? [] : htpasswdNames(published).filter(isBroken);
+  const earlier = published === undefined ? [] : htpasswdNames(published);
+  const brokenUsers = earlier.filter((name) => isBroken?.(name, earlier) === true);
   return brokenUsers.length === 0 ? {} : { brokenUsers };
 }

@@ -111,7 +111,7 @@ export type AuthFiles = {
   /** A slow hash of `adminPassword`, the same at each start. */
   readonly adminFingerprint?: string | undefined;
   readonly htpasswd: Providers["htpasswd"];
-  readonly isBroken?: Htpasswd["isBroken"];
+  readonly isBroken?: Htpasswd["isBroken"] | undefined;
 };
 
 type Deps = {
