@@ -1,5 +1,5 @@
 /** Decides what applying an access file changes, and in which order. */
-import { type AccessRecordJson, ENTRIES_MAX } from "../api/access-files.ts";
+import { type AccessRecordChange, type AccessRecordJson, ENTRIES_MAX } from "../api/access-files.ts";
 import type { AccessEntry } from "../auth/access-file.ts";
 import { groupIn } from "../auth/group.ts";
 import { type AccessChange, additionsOf, removalsOf } from "./changes.ts";
@@ -20,7 +20,7 @@ export type PlanInput = {
   readonly spared: ReadonlySet<string>;
 };
 
-export type AccessStep = AccessChange | RecordRobots | (AccessRecordJson & { readonly action: "record" });
+export type AccessStep = AccessChange | RecordRobots | (AccessRecordChange & { readonly action: "record" });
 
 export type AccessPlan = {
   readonly changes: readonly AccessChange[];

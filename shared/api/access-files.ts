@@ -3,6 +3,7 @@ import {
   ACCESS_ENTRY,
   ACCESS_FILE_NAME_RULE,
   type AccessEntry,
+  FILE_RENAME,
   FILE_ROBOT,
   isAccessFileName,
 } from "../auth/access-file.ts";
@@ -10,7 +11,7 @@ import { ACCOUNT_NAME_RULE, isAccountName } from "../auth/account.ts";
 import { checkedString } from "../yaml/fields.ts";
 import { AccessOutcomeSchema } from "./access-outcome.ts";
 import { defineEndpoints } from "./endpoint.ts";
-import { listOf, strictObject, text } from "./fields.ts";
+import { listOf, optionalList, strictObject, text } from "./fields.ts";
 
 /** Limit for each list of a request, so that a body stays within its limits. */
 export const ENTRIES_MAX = 400;
@@ -21,6 +22,7 @@ const AccessRecordSchema = Type.Object({
   dropped: listOf(ACCESS_ENTRY, "Those that it no longer lists, and that were kept, as for another file."),
 });
 export type AccessRecordJson = Static<typeof AccessRecordSchema>;
+export type AccessRecordChange = AccessRecordJson & { readonly replaced?: string[] };
 
 const ListedRecordSchema = Type.Object({
   ...AccessRecordSchema.properties,
@@ -60,7 +62,14 @@ const robots = (description: string) =>
 const RecordedSchema = Type.Object({ name: Type.String(), ...AccessOutcomeSchema.properties });
 
 export const ACCESS_FILES_API = defineEndpoints("accessFiles", {
-  list: { method: "GET", path: "/access/files", response: Type.Object({ files: Type.Array(ListedRecordSchema) }) },
+  list: {
+    method: "GET",
+    path: "/access/files",
+    response: Type.Object({
+      files: Type.Array(ListedRecordSchema),
+      renames: optionalList(FILE_RENAME, "The former names that files have taken over."),
+    }),
+  },
   record: {
     method: "POST",
     path: "/access/files",
@@ -68,6 +77,12 @@ export const ACCESS_FILES_API = defineEndpoints("accessFiles", {
       name: checkedString(isAccessFileName, ACCESS_FILE_NAME_RULE),
       listed: entries("Entries to add to the file's record."),
       dropped: entries("Entries that the file no longer lists. Each is forgotten once it is not in force."),
+      replaced: Type.Optional(
+        Type.Array(checkedString(isAccessFileName, ACCESS_FILE_NAME_RULE), {
+          maxItems: ENTRIES_MAX,
+          description: "Former names that the file has taken over.",
+        }),
+      ),
     }),
     response: RecordedSchema,
   },

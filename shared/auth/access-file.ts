@@ -44,3 +44,11 @@ export const FILE_ROBOT = Type.Object({ file: Type.String(), robot: Type.String(
 export type FileRobot = Static<typeof FILE_ROBOT>;
 /** The robots that each file declares. Keyed by the robot's name, a space, and the file's name. */
 export const FILE_ROBOTS = defineCollection("auth/file-robots", FILE_ROBOT);
+
+export const FILE_RENAME = Type.Object({ file: Type.String(), former: Type.String() });
+export type FileRename = Static<typeof FILE_RENAME>;
+/**
+ * The former names that each file has taken over, so that it does so once, and a later file may have such a name.
+ * Keyed by a hash of the file's name, a space, and the former name.
+ */
+export const FILE_RENAMES = defineCollection("auth/file-renames", FILE_RENAME);

@@ -1,6 +1,7 @@
 /** Decides which recorded file an access file continues, and refuses to guess. */
 import { basename } from "node:path";
-import { type PlanInput, possibleFormerNames } from "../../../shared/access-file/plan.ts";
+import { type AccessStep, type PlanInput, possibleFormerNames } from "../../../shared/access-file/plan.ts";
+import { type FileRename, isAccessFileName } from "../../../shared/auth/access-file.ts";
 import { safeText } from "../../../shared/format.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
@@ -9,23 +10,31 @@ import { withoutExtension } from "./access-file.ts";
 
 export type IdentityOptions = { readonly replaces?: string; readonly new?: true };
 
+type Recorded = Pick<PlanInput, "name" | "records" | "robots"> & {
+  /** `undefined` if the node's release records none. */
+  readonly renames: readonly FileRename[] | undefined;
+};
+
 /**
- * Returns the recorded name that `--replaces` means. A job keeps its options for later runs, so a former name without
- * a record is no mistake once the file has its own, or while the cluster has none at all.
+ * Returns the recorded name that `--replaces` means. A job keeps its options for later runs, so a name is taken over
+ * only once. And one without a record is no mistake once the file has its own, or while the cluster has none at all.
  * @throws {CliError}
  */
-export function replacedName(
-  { name, records, robots }: Pick<PlanInput, "name" | "records" | "robots">,
-  { replaces }: IdentityOptions,
-  session: Session,
-): string | undefined {
+export function replacedName(recorded: Recorded, { replaces }: IdentityOptions, session: Session): string | undefined {
+  const { name, records, robots } = recorded;
   if (replaces === undefined) return undefined;
   if (name === undefined) throw usageError("--replaces needs a file with a name", "add a line such as name: platform");
   const known = new Set([...records.map((record) => record.name), ...robots.records.map(({ file }) => file)]);
-  const meant = [withoutExtension(replaces), withoutExtension(basename(replaces))];
-  const former = meant.find((one) => one !== name && known.has(one));
+  const open = namesToTakeOver(recorded, replaces);
+  const former = open.find((one) => known.has(one));
   if (former !== undefined) return former;
-  if (meant.includes(name)) throw usageError("--replaces names this file itself", "give the name that it had before");
+  if (namesMeantBy(replaces).includes(name)) {
+    throw usageError("--replaces names this file itself", "give the name that it had before");
+  }
+  if (open.length === 0) {
+    warn(session, safeText(`this file has replaced ${JSON.stringify(replaces)} before, so --replaces changes nothing`));
+    return undefined;
+  }
 
   const what = safeText(`the cluster has no record of a file ${JSON.stringify(replaces)}`);
   if (known.size > 0 && !known.has(name)) {
@@ -34,6 +43,23 @@ export function replacedName(
   }
   warn(session, `${what}, so --replaces changes nothing`);
   return undefined;
+}
+
+/** Returns the step that records the rename. It must be the last, so that an interrupted apply takes over the rest. */
+export function renameSteps(recorded: Recorded, { replaces }: IdentityOptions): readonly AccessStep[] {
+  const { name, renames } = recorded;
+  if (name === undefined || replaces === undefined || renames === undefined) return [];
+  const replaced = namesToTakeOver(recorded, replaces).filter(isAccessFileName);
+  return replaced.length === 0 ? [] : [{ action: "record", name, listed: [], dropped: [], replaced }];
+}
+
+function namesToTakeOver({ name, renames = [] }: Recorded, replaces: string): readonly string[] {
+  const isDone = (one: string): boolean => renames.some(({ file, former }) => file === name && former === one);
+  return namesMeantBy(replaces).filter((one) => one !== name && !isDone(one));
+}
+
+function namesMeantBy(replaces: string): readonly string[] {
+  return [...new Set([withoutExtension(replaces), withoutExtension(basename(replaces))])];
 }
 
 /** @throws {CliError} if the file may be a recorded one under a new name, and no option says whether it is. */

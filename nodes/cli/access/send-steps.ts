@@ -74,8 +74,8 @@ async function sendStep(
 ): Promise<AccessOutcomeJson | undefined> {
   if (isChange(step)) return await sendChange(api, step, signal);
   if (step.action === "record") {
-    const { name, listed, dropped } = step;
-    return await api.request(ACCESS_FILES_API.record, { json: { name, listed, dropped } }, signal);
+    const { action: _, ...json } = step;
+    return await api.request(ACCESS_FILES_API.record, { json }, signal);
   }
   const { name, listed, dropped } = step;
   return await api.request(ACCESS_FILES_API.recordRobots, { json: { name, listed, dropped } }, signal);

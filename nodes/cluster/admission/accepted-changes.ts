@@ -1,7 +1,7 @@
 /** Extracts the changes that clients made from the frames of a catch-up session, without applying them. */
 
 import type { AcceptedChange } from "../../../shared/api/admission.ts";
-import { FILE_ENTRIES, FILE_ROBOTS } from "../../../shared/auth/access-file.ts";
+import { FILE_ENTRIES, FILE_RENAMES, FILE_ROBOTS } from "../../../shared/auth/access-file.ts";
 import { ACCOUNTS, AUDIT_LOG, GRANTS, IMAGE_AUDIT_LOG, PROVIDERS, SIGNING_KEYS } from "../../../shared/auth/account.ts";
 import { ENDED_TOKENS } from "../../../shared/auth/ended-tokens.ts";
 import { MEMBER_KEYS } from "../../../shared/auth/enrollment.ts";
@@ -62,9 +62,18 @@ const IGNORED_COLLECTIONS = new Set(
 );
 const IGNORED_ACTIONS = new Set(["member.join", "member.admit", "providers.change", "backup.start"]);
 const AUDITED_ACTIONS = new Set(
-  [ACCOUNTS, TEAM_ROBOTS, GROUPS, GROUP_MEMBERS, GRANTS, REMOVALS, FILE_ENTRIES, FILE_ROBOTS, SECRETS].flatMap(
-    ({ name }) => [`${name}.set`, `${name}.delete`],
-  ),
+  [
+    ACCOUNTS,
+    TEAM_ROBOTS,
+    GROUPS,
+    GROUP_MEMBERS,
+    GRANTS,
+    REMOVALS,
+    FILE_ENTRIES,
+    FILE_RENAMES,
+    FILE_ROBOTS,
+    SECRETS,
+  ].flatMap(({ name }) => [`${name}.set`, `${name}.delete`]),
 );
 
 const UNREADABLE: AcceptedChange = { action: "unknown", subject: "a change that this version cannot read" };

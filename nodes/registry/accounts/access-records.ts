@@ -1,5 +1,12 @@
-import type { AccessRecordJson } from "../../../shared/api/access-files.ts";
-import { type AccessEntry, entryKey, FILE_ENTRIES, type FileEntry } from "../../../shared/auth/access-file.ts";
+import type { AccessRecordChange, AccessRecordJson } from "../../../shared/api/access-files.ts";
+import {
+  type AccessEntry,
+  entryKey,
+  FILE_ENTRIES,
+  FILE_RENAMES,
+  type FileEntry,
+  type FileRename,
+} from "../../../shared/auth/access-file.ts";
 import { GRANTS, grantName } from "../../../shared/auth/account.ts";
 import { GROUP_MEMBERS, groupMemberName } from "../../../shared/auth/local-group.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
@@ -33,12 +40,25 @@ export class AccessRecords {
     return [...records.values()].toSorted((left, right) => (left.name < right.name ? -1 : 1));
   }
 
+  async listRenames(): Promise<FileRename[]> {
+    const documents = await Array.fromAsync(this.#deps.metadata.reader.documents(FILE_RENAMES));
+    return documents.flatMap(({ versions }) => versions.find(({ value }) => value !== undefined)?.value ?? []);
+  }
+
   /** Entries that `change` does not name stay as they are. Durable when it resolves. @throws {RegistryError} */
-  async update(actor: string, change: AccessRecordJson): Promise<void> {
+  async update(actor: string, change: AccessRecordChange): Promise<void> {
     const { metadata, accounts } = this.#deps;
-    const { name: file, listed, dropped } = change;
+    const { name: file, listed, dropped, replaced = [] } = change;
     accounts.expectReady();
     await metadata.transact(actor, async (transaction) => {
+      for (const former of replaced) {
+        await recordRename(transaction, { file, former });
+        await accounts.auditLog.append(transaction, {
+          action: "access.file",
+          subject: file,
+          detail: `replaces ${former}`,
+        });
+      }
       let [listedCount, droppedCount] = [0, 0];
       for (const entry of listed) if (await listEntry(transaction, file, entry)) listedCount += 1;
       for (const entry of dropped) if (await this.#dropEntry(transaction, file, entry)) droppedCount += 1;
@@ -73,6 +93,13 @@ export class AccessRecords {
     const group = directory.current.groups.get(entry.group);
     return group?.kind === "local" && (entry.member === undefined || group.members.has(entry.member));
   }
+}
+
+/** The former name is free again, so what its file had taken over is forgotten. A file can then be renamed back. */
+async function recordRename(transaction: Transaction, { file, former }: FileRename): Promise<void> {
+  const ofFormer = await Array.fromAsync(transaction.documents(FILE_RENAMES, { prefix: `${hashSecret(former)} ` }));
+  for (const { name } of ofFormer) await transaction.deleteDocument(FILE_RENAMES, name);
+  await transaction.putDocument(FILE_RENAMES, `${hashSecret(file)} ${former}`, { file, former });
 }
 
 /** Returns whether the entry is new. It is written in any case, so that it outlasts a concurrent delete. */

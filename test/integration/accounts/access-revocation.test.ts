@@ -193,13 +193,35 @@ test("a renamed file is refused until it names its former name, and then revokes
   expect(await applyAt("new.yaml", fileOf(["bob pull d"]), " --replaces old")).toMatchObject({ exitCode: 0 });
 });
 
+test.for(["a", "no"])("--replaces that has found %s record spares a later file of that name", async (found) => {
+  const [former, name] = [`${found}-former`, `${found}-current`];
+  if (found === "a") await applyNamed(former, ["ann pull a"]);
+  await applyNamed(name, ["ann pull a"], {}, ` --replaces ${former}`);
+  await applyNamed(former, ["ann pull a", "bob pull b"], {}, " --new");
+
+  const { err } = await applyNamed(name, ["ann pull a"], {}, ` --replaces ${former}`);
+
+  expect(await inForce()).toEqual(["ann pull a", "bob pull b"]);
+  expect(err).toContain("--replaces changes nothing");
+});
+
+test("a file can be renamed back and forth", async () => {
+  await applyNamed("left", ["ann pull a", "ann pull b", "ann pull c", "ann pull d"]);
+  await applyNamed("right", ["ann pull a", "ann pull b", "ann pull c"], {}, " --replaces left");
+  await applyNamed("left", ["ann pull a", "ann pull b"], {}, " --replaces right");
+
+  await applyNamed("right", ["ann pull a"], {}, " --replaces left");
+
+  expect(await inForce()).toEqual(["ann pull a"]);
+});
+
 test("--replaces also mends a file that has a record under both names, and takes over its robots", async () => {
   const robots = [{ name: "bob" }];
-  await applyNamed("old", ["ann pull a", "ann pull b"], { robots });
-  expect(await applyNamed("new", [], { robots })).toMatchObject({ exitCode: 5 });
-  await applyNamed("new", ["ann pull a"], {}, " --new");
+  await applyNamed("first", ["ann pull a", "ann pull b"], { robots });
+  expect(await applyNamed("second", [], { robots })).toMatchObject({ exitCode: 5 });
+  await applyNamed("second", ["ann pull a"], {}, " --new");
 
-  const { err } = await applyNamed("new", ["ann pull a"], {}, " --replaces old");
+  const { err } = await applyNamed("second", ["ann pull a"], {}, " --replaces first");
 
   expect(err).toContain("taken out of the file, but the account bob stays");
   expect(await inForce()).toEqual(["ann pull a"]);

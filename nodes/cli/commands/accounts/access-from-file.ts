@@ -28,7 +28,7 @@ import {
 import { type AccessState, readAccessState } from "../../access/access-state.ts";
 import { accessProblems, keepsCaller, outdatedGrants, unknownGroups } from "../../access/check-access.ts";
 import { leftBehind, robotProblems, withDeclaredRobots } from "../../access/check-robots.ts";
-import { expectKnownIdentity, type IdentityOptions, replacedName } from "../../access/file-identity.ts";
+import { expectKnownIdentity, type IdentityOptions, renameSteps, replacedName } from "../../access/file-identity.ts";
 import { readGrantContext } from "../../access/grant-context.ts";
 import { type PlanReport, planText, reportOf } from "../../access/plan-report.ts";
 import { sendSteps } from "../../access/send-steps.ts";
@@ -138,12 +138,13 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
   expectNone(accessProblems(file, state, isPruning));
 
   const name = nameOf(file, path);
-  const records =
-    name === undefined ? [] : (await api.request(ACCESS_FILES_API.list, {}, session.signal)).files.map(joinRecord);
+  const listed = name === undefined ? undefined : await api.request(ACCESS_FILES_API.list, {}, session.signal);
+  const records = listed?.files.map(joinRecord) ?? [];
   const robots = await readRobots(api, { file, name, state: current }, session.signal);
+  const recorded = { name, records, robots, renames: listed?.renames };
   const input = {
     name,
-    replaces: replacedName({ name, records, robots }, options, session),
+    replaces: replacedName(recorded, options, session),
     wanted: accessIn(file),
     current,
     records,
@@ -172,7 +173,8 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
   const warnings = await warningsOf(api, { file, state, result: plan.result }, session.signal);
   for (const problem of warnings) warn(session, safeText(formatDiagnostic(source, locate(problem))));
   const value = reportOf(input, plan, state);
-  return { value, text: planText(value, entriesOf(input.wanted).length === 0), steps: plan.steps };
+  const steps = [...plan.steps, ...renameSteps(recorded, options)];
+  return { value, text: planText(value, entriesOf(input.wanted).length === 0), steps };
 }
 
 async function readRobots(

@@ -7,7 +7,10 @@ export const ACCESS_FILE_ROUTES: readonly Route[] = [
   apiRoute(ACCESS_FILES_API.list, {
     access: "view-cluster",
     summary: "What each applied access file has listed",
-    handle: async (_call, { operations }) => ({ files: (await operations.accessRecords.list()).map(splitRecord) }),
+    handle: async (_call, { operations: { accessRecords } }) => ({
+      files: (await accessRecords.list()).map(splitRecord),
+      renames: await accessRecords.listRenames(),
+    }),
   }),
   writeApiRoute(ACCESS_FILES_API.record, {
     access: "manage",
