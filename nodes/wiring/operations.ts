@@ -269,7 +269,8 @@ function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExc
 function clusterOperations(parts: Parts) {
   const { config, runtime, storage, members, core, accounts, gc, clusterView, startCatchUp, departures } = parts;
   const unapplied = { listUnapplied: bind(listUnapplied, storage) };
-  const changeMember = new ChangeMember({ ...core, accounts, departures, drain: parts.drain });
+  const { restored, drain, enrollment } = parts;
+  const changeMember = new ChangeMember({ ...core, config, restored, accounts, departures, drain });
   const manageDrills = new ManageDrills({ ...core, clusterView, drain: parts.drain, drillLeases: parts.drillLeases });
   const anyDrain = { isDrained: (node: NodeId) => parts.drain.isDrained(node) || manageDrills.drains(node) };
   return {
@@ -317,13 +318,7 @@ function clusterOperations(parts: Parts) {
     enrollment: parts.enrollment,
     changeMember,
     bucketNeighbours: members.bucketNeighbours,
-    evictMember: new EvictMember({
-      ...parts.core,
-      config: parts.config,
-      accounts,
-      changeMember,
-      enrollment: parts.enrollment,
-    }),
+    evictMember: new EvictMember({ ...core, config, accounts, changeMember, enrollment }),
     rotateKey: bind(rotateKey, { ...parts.core, accounts }),
     departures,
     /** A rescue node serves old state on purpose. */

@@ -6,9 +6,9 @@ import { DELTA_LAYER_BYTES_MIN } from "../../shared/cluster/delta-job.ts";
 import { inboundOf } from "../../shared/cluster/inbound.ts";
 import {
   CA_KEY_FEATURE,
-  INVITED_FEATURE,
   NO_INVITATIONS_FEATURE,
   READ_ONLY_FEATURE,
+  SELF_EVICTION_FEATURE,
 } from "../../shared/cluster/member.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { fingerprintSettings } from "../../shared/config/region-settings.ts";
@@ -602,7 +602,7 @@ function* configuredFeatures({ readOnly, peers, scanner }: NodeConfig): Iterable
   if (scanner !== undefined) yield SCANNER_FEATURE;
   if (readOnly) yield READ_ONLY_FEATURE;
   if (peers?.tls?.caKeyFile !== undefined) yield CA_KEY_FEATURE;
-  if (peers?.tls?.renew === true) yield INVITED_FEATURE;
+  yield SELF_EVICTION_FEATURE;
   if (refusesInvitations(peers?.tls)) yield NO_INVITATIONS_FEATURE;
   const inbound = inboundOf(peers);
   if (inbound !== undefined) yield inbound;

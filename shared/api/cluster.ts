@@ -218,6 +218,9 @@ export const MemberChangedSchema = Type.Object({
   drained: Type.Optional(Type.Boolean({ description: "After drain and undrain: whether it is drained now." })),
   caKey: Type.Optional(Type.Boolean({ description: "After evict: true if it has the CA's key." })),
   removal: Type.Optional(RemovalSchema),
+  departure: Type.Optional(
+    Type.Object(RemovalSchema.properties, { description: "After leave and its dry run: what stays open." }),
+  ),
   objectsRemain: Type.Optional(
     Type.Boolean({ description: "After evict and leave: true if it has a prefix in a bucket." }),
   ),

@@ -137,7 +137,7 @@ export const CA_KEY_FEATURE = "ca-key";
 export const NO_INVITATIONS_FEATURE = "no-invitations";
 
 /**
- * The feature that a member with `peers.tls.renew` advertises, as all do that `init` or `join` has set up. Such a member
- * evicts itself when it leaves, so that its certificate cannot bring it back on an empty disk. It is listed as `left`.
+ * The feature of a member that evicts itself when it leaves, so that it cannot return on an empty disk. It is listed as
+ * `left`. Every node advertises it, but one of 0.8.0 only if an invitation has set it up, hence the value.
  */
-export const INVITED_FEATURE = "invited";
+export const SELF_EVICTION_FEATURE = "invited";

@@ -92,18 +92,14 @@ export class KeyRenewal {
     }
   }
 
-  /** Replaces the key at once if a member that has left knew it. Returns false if that is left to the workers. */
-  async renewAfterLeave(): Promise<boolean> {
+  /** Replaces the key at once if a member that has left knew it. */
+  async renewAfterLeave(): Promise<void> {
     const need = this.#leaveNeed();
-    if (need === undefined || !this.#deps.enforcement.canWrite) return false;
-    try {
-      await this.#renew(need);
-      return true;
-    } catch (cause) {
+    if (need === undefined || !this.#deps.enforcement.canWrite) return;
+    await this.#renew(need).catch((cause: unknown) => {
       // The leave stands, and a member that can write replaces the key.
-      if (cause instanceof RegistryError) return false;
-      throw cause;
-    }
+      if (!(cause instanceof RegistryError)) throw cause;
+    });
   }
 
   async #step(signal: AbortSignal): Promise<void> {

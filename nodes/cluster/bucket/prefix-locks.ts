@@ -2,8 +2,8 @@
  * Keeps a former member from returning while another node deletes objects below its prefix.
  *
  * The deleting node writes a replicated document, and passes collection's barrier. Every member then has the document,
- * refuses to admit the name, and has confirmed that it is no member. A node can also return unasked, as on an empty
- * disk. It then gets the document too, accepts no writes while that is held, and compares its rows with its objects.
+ * refuses to admit the name, and has confirmed that it is no member. A node can also return unasked, as by its own
+ * `admit`. It then gets the document too, accepts no writes while that is held, and compares its rows with its objects.
  *
  * The lock is a lease, so that a crash blocks nobody for long. Others count it from when they first see it, and the
  * holder stops deleting much earlier. No wall clock is involved.

@@ -4,7 +4,7 @@
  * permissions.
  */
 
-import { type ClusterMember, INVITED_FEATURE, isEvicted, isInCluster } from "../../../shared/cluster/member.ts";
+import { type ClusterMember, isInCluster } from "../../../shared/cluster/member.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
@@ -12,6 +12,7 @@ import type { DepartureRefusal, DepartureRequest, NodeInfo } from "../../ports/p
 import type { Ports } from "../../ports/ports.ts";
 import { askPeer, type CallFailure, type PeerCall } from "../membership/ask-members.ts";
 import type { Drain } from "../membership/drain.ts";
+import { isReadmitted } from "../membership/eviction.ts";
 import type { Membership } from "../membership/membership.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
 import type { RegionChecks } from "../region/region-checks.ts";
@@ -86,13 +87,13 @@ export class Departures {
   }
 
   /**
-   * Whether this node has left, and may rejoin on its own request. An evicted one first needs a member to admit it. No
-   * gossip reaches it, and no call either if it has moved, so it asks the members for their lists.
+   * Whether this node has left, and a member has admitted it since. No gossip reaches it, and no call either if it has
+   * moved, so it asks the members for their lists.
    */
   async mayRejoin(signal: AbortSignal): Promise<boolean> {
     const { membership, metadata, peers, ownInfo, config } = this.#deps;
     if (!membership.hasLeft) return false;
-    const isAdmitted = (): boolean => !membership.gossipAbout(metadata.self.node).some((news) => isEvicted(news));
+    const isAdmitted = (): boolean => membership.gossipAbout(metadata.self.node).some(isReadmitted);
     const others = membership.members().filter(({ isSelf, status }) => !isSelf && isInCluster(status));
     await forEachConcurrently(others, MEMBERS_ASKED_AT_ONCE, async ({ node, address }) => {
       if (isAdmitted()) return;
@@ -138,7 +139,7 @@ export class Departures {
   }
 
   async #forward(
-    { node, address, status, features }: ClusterMember,
+    { node, address, status }: ClusterMember,
     departure: Departure,
     signal: AbortSignal,
   ): Promise<DepartureRefusal | undefined> {
@@ -157,10 +158,8 @@ export class Departures {
         async (deadline) => await link.handshake(ownInfo(), deadline),
         signal,
       );
-      // No gossip reaches a node that has left, and an invited one refuses writes until it knows of its admission.
-      if (action === "rejoin" && features.includes(INVITED_FEATURE)) {
-        await link.gossip(membership.gossipAbout(node), signal);
-      }
+      // No gossip reaches a node that has left, and it refuses writes until it knows of its admission.
+      if (action === "rejoin") await link.gossip(membership.gossipAbout(node), signal);
       return await link.depart({ node, ...departure }, signal);
     });
     if (failure === undefined) return answer;

@@ -3,8 +3,6 @@
  * durable in every reachable region and every blob has another holder, announces the leave, and keeps answering probes
  * briefly. A restart neither leaves the cluster nor undoes a leave. If the hand-over stalls, the node resumes normal
  * service, and the next attempt reuses the progress.
- *
- * Without `peers.tls.renew`, a node that has left becomes a member again if it starts on an empty data directory.
  */
 
 import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";

@@ -27,8 +27,11 @@ export async function storeDeparture(metadata: Metadata, selfEviction: MemberUpd
 }
 
 /** @throws {RegistryError} `UNAVAILABLE` if the node cannot write. */
-export async function clearDeparture(metadata: Metadata): Promise<void> {
-  await metadata.transact(metadata.self.node, async (transaction) => putMark(transaction, "left", undefined));
+export async function clearDeparture(metadata: Metadata, admission: MemberUpdate | undefined): Promise<void> {
+  await metadata.transact(metadata.self.node, async (transaction) => {
+    if (admission !== undefined) transaction.putMember(admission);
+    putMark(transaction, "left", undefined);
+  });
 }
 
 export function blockWritesAfterDeparture({ self, writeGate }: Metadata): void {

@@ -1,7 +1,7 @@
 /** Evicts other members, and blocks writes while this node is evicted. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { INVITED_FEATURE, isEvicted, isInCluster, type MemberUpdate } from "../../../shared/cluster/member.ts";
+import { isEvicted, isInCluster, type MemberUpdate } from "../../../shared/cluster/member.ts";
 import { READMISSIONS, storedReadmissionOf } from "../../../shared/crdt/readmissions.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { listedStatusOf } from "../../protocol/membership/member-table.ts";
@@ -34,10 +34,15 @@ export async function storeEviction(
   return true;
 }
 
-/** Returns the update by which a leaving node evicts itself; `undefined` if it does not. */
+/** Returns the update by which a leaving node evicts itself; `undefined` if it is evicted already. */
 export function selfEvictionOf(own: MemberUpdate | undefined): MemberUpdate | undefined {
-  if (own?.description?.features.includes(INVITED_FEATURE) !== true || isEvicted(own)) return undefined;
+  if (own === undefined || isEvicted(own)) return undefined;
   return { ...own, evictions: own.evictions + 1 };
+}
+
+/** Whether a node that has left knows of its admission. One that left on 0.8.0 may never have been evicted. */
+export function isReadmitted(own: MemberUpdate): boolean {
+  return own.evictions > 0 && !isEvicted(own);
 }
 
 /**

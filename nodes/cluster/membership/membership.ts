@@ -86,7 +86,7 @@ export class Membership {
     return known !== undefined && known.standing !== "left" && !isEvicted(known);
   }
 
-  /** Whether another node needs an admission to return. That includes an invited node that has left. */
+  /** Whether another node needs an admission to return. That includes one that has left. */
   isEvicted(node: NodeId): boolean {
     if (node === this.#deps.metadata.self.node) return false;
     const gossiped = this.#swim.updateFor(node)?.evictions ?? 0;
@@ -182,18 +182,21 @@ export class Membership {
     const { metadata, telemetry, clock } = this.#deps;
     const selfEviction = selfEvictionOf(this.#swim.updateFor(metadata.self.node));
     if (!(await storeDeparture(metadata, selfEviction))) {
-      telemetry.log("warn", "could not store that this node has left: it will join again if it is restarted");
+      telemetry.log("warn", "could not store that this node has left: after a restart it will count as evicted");
     }
     blockWritesAfterDeparture(metadata);
     this.driver.dispatch({ kind: "leave", evictions: selfEviction?.evictions, nowMs: clock.monotonicMs() });
   }
 
-  /** Undoes `announceLeave`, if there was one. */
-  async rejoin(): Promise<void> {
+  /** Undoes `announceLeave`, if there was one. The self-eviction ends by a member's admission, or `admitsItself`. */
+  async rejoin(admitsItself = false): Promise<void> {
     const { metadata, clock } = this.#deps;
     if (!this.hasLeft) return;
-    await clearDeparture(metadata);
-    this.driver.dispatch({ kind: "rejoin", nowMs: clock.monotonicMs() });
+    const own = this.#swim.updateFor(metadata.self.node);
+    const admission =
+      admitsItself && own !== undefined && isEvicted(own) ? { ...own, evictions: own.evictions + 1 } : undefined;
+    await clearDeparture(metadata, admission);
+    this.driver.dispatch({ kind: "rejoin", evictions: admission?.evictions, nowMs: clock.monotonicMs() });
     metadata.writeGate.lift("leaving");
   }
 

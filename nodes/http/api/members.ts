@@ -7,7 +7,7 @@ import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { forwardCommand, misdirectedError } from "../forward/forward-command.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
-import { expectMemberChangeAllowed, wouldRejoinUnchecked } from "../request/former-member.ts";
+import { expectMemberChangeAllowed } from "../request/former-member.ts";
 import { publicOriginOf } from "../request/public-origin.ts";
 import { expectMemberActionPermitted } from "../request/read-only.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
@@ -38,7 +38,11 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
     const left = action !== "admit" && operations.bucketNeighbours.hasPrefix(node) ? { objectsRemain: true } : {};
     if (action === "leave") {
       const leave = { node, actor, isForced: force, isDryRun: dryRun };
-      return { node, status: await operations.changeMember.leave(leave, signal), ...left };
+      const planned = operations.evictMember.preview(node);
+      // The members refuse a node that has left, so it cannot tell which of them are down.
+      const unreachable = operations.whyNotMember() === undefined ? planned.unconfirmed : [];
+      const { status, unconfirmed = unreachable } = await operations.changeMember.leave(leave, signal);
+      return { node, status, departure: { ...planned, unconfirmed: [...unconfirmed] }, ...left };
     }
     if (action === "admit") return { node, status: await operations.changeMember.run(node, action, signal, actor) };
     const removal = await operations.evictMember.run({ node, actor, keepKey: json.keepKey === true }, signal);
@@ -77,7 +81,7 @@ function mustForward(call: Call, deps: HandlerDeps): boolean {
   const { node, action } = isJsonObject(call.json) ? call.json : {};
   if (node !== deps.self.node || (action !== "evict" && action !== "admit")) return false;
   const isRejoining = action === "admit" && deps.operations.changeMember.find(deps.self.node).status === "left";
-  return (!isRejoining || wouldRejoinUnchecked(deps)) && !targetsThisNode(call, deps);
+  return (!isRejoining || !deps.operations.changeMember.mayAdmitItself) && !targetsThisNode(call, deps);
 }
 
 /** Whether the client addressed this node specifically, rather than through a load balancer. */

@@ -7,7 +7,6 @@ import { CLUSTER_API, type MemberAction } from "../../../shared/api/cluster.ts";
 import { COPIES_API } from "../../../shared/api/copies.ts";
 import { API_PREFIX } from "../../../shared/api/endpoint.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { INVITED_FEATURE } from "../../../shared/cluster/member.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { UnauthorizedError } from "../auth/unauthorized-error.ts";
 import { type Reply, withHeaders } from "../response/reply.ts";
@@ -35,7 +34,7 @@ export function expectServedHere(route: Route, { operations }: Pick<HandlerDeps,
  * reach the cluster with its admission, and evicting all others would make it serve again. So it only completes an
  * admission that a member has stored, and confirms its own leave. Other changes need a total loss, which is declared on
  * the machine. Without accounts there is nothing to protect, because any member takes the same request.
- * @throws {RegistryError} `UNAVAILABLE`, or `UNSUPPORTED` (409) for its own admission.
+ * @throws {RegistryError} `UNAVAILABLE`
  */
 export function expectMemberChangeAllowed(node: NodeId, action: MemberAction, deps: HandlerDeps): void {
   const { operations, self } = deps;
@@ -45,24 +44,10 @@ export function expectMemberChangeAllowed(node: NodeId, action: MemberAction, de
   if (reason === undefined || accounts.phase === "off" || isTotalLoss) return;
 
   if (node === self.node && action === "leave" && operations.changeMember.find(node).status === "left") return;
-  if (node === self.node && action === "admit") {
-    if (!wouldRejoinUnchecked(deps)) return;
-    const message = "a node with accounts cannot admit itself; ask another node";
-    throw new RegistryError("UNSUPPORTED", { node }, { status: 409, message });
-  }
+  // `ChangeMember` refuses this unless a member has admitted the node.
+  if (node === self.node && action === "admit") return;
   const hint = "ask a member with --server; if all are lost for good, restore this node's backup with --total-loss";
   throw retryableError(`this node changes no members: ${reason}`, { hint });
-}
-
-/**
- * Whether only this node's old accounts would decide its admission. That is so if it has left without evicting itself,
- * unless it is restored, and so waits for a member.
- */
-export function wouldRejoinUnchecked({ operations, self }: HandlerDeps): boolean {
-  const { accounts, restored } = operations;
-  const { status: standing, features } = operations.changeMember.find(self.node);
-  const isEvictedOrWaiting = features.includes(INVITED_FEATURE) || restored.pending !== undefined;
-  return accounts.phase !== "off" && standing === "left" && !isEvictedOrWaiting;
 }
 
 /** A former member issues no tokens, so the routes that it still serves ask for Basic credentials. */

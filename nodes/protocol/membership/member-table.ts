@@ -11,11 +11,11 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import {
   compareUpdates,
   type GossipStatus,
-  INVITED_FEATURE,
   isEvicted,
   type MemberDescription,
   type MemberStatus,
   type MemberUpdate,
+  SELF_EVICTION_FEATURE,
 } from "../../../shared/cluster/member.ts";
 import { MEMBER_ACCUSERS_MAX, MEMBERS_MAX, PEERS_MAX } from "../../../shared/limits.ts";
 import { CONFIRMATIONS, STALL_MS, suspicionMs, TCP_PROBE_PERIOD_MS } from "./suspicion.ts";
@@ -258,9 +258,9 @@ export function statusOf(entry: Pick<MemberEntry, "standing" | "evictions">): Me
   return isEvicted(entry) ? "evicted" : entry.standing;
 }
 
-/** Like `statusOf`, but an invited node that has evicted itself by leaving counts as `left`. */
+/** Like `statusOf`, but a node that has evicted itself by leaving counts as `left`. */
 export function listedStatusOf(entry: Pick<MemberUpdate, "standing" | "evictions" | "description">): MemberStatus {
-  const hasLeft = entry.standing === "left" && entry.description?.features.includes(INVITED_FEATURE) === true;
+  const hasLeft = entry.standing === "left" && entry.description?.features.includes(SELF_EVICTION_FEATURE) === true;
   return hasLeft ? "left" : statusOf(entry);
 }
 

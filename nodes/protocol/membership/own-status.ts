@@ -79,7 +79,8 @@ export class OwnStatus {
     this.#hasLeft = true;
   }
 
-  rejoin(): OwnEffects {
+  rejoin(evictions = 0): OwnEffects {
+    this.#evictions = Math.max(this.#evictions, evictions);
     this.#hasLeft = false;
     return this.#raiseIncarnation(this.#incarnation + 1);
   }

@@ -59,7 +59,7 @@ export type SwimInput =
   | { readonly kind: "renamed"; readonly description: MemberDescription; readonly nowMs: number }
   | { readonly kind: "leave"; readonly evictions?: number | undefined; readonly nowMs: number }
   /** This node had left, and returns. */
-  | { readonly kind: "rejoin"; readonly nowMs: number };
+  | { readonly kind: "rejoin"; readonly evictions?: number | undefined; readonly nowMs: number };
 
 export type SwimEffect =
   /** Call the target; `answered` or `failed` follows, after `timeoutMs` at the latest. */

@@ -163,7 +163,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
       case "renamed":
         return this.#emitOwn(this.#own.setDescription(input.description));
       case "rejoin":
-        return this.#emitOwn(this.#own.rejoin());
+        return this.#emitOwn(this.#own.rejoin(input.evictions));
       case "leave":
         this.#own.leave(input.evictions);
         this.#digest = undefined;

@@ -113,7 +113,9 @@ describe("members leave", () => {
     expect(left).toEqual({
       exitCode: 0,
       out: "ap-1 left\n",
-      err: expect.stringMatching(/^if you use nginx, remove ap-1 from its file first: .*\nap-1 has left\n$/),
+      err: expect.stringMatching(
+        /^if you use nginx, remove ap-1 from its file first: .*\nap-1 has left\nerase the disk .*\n$/,
+      ),
     });
     await knownAs("eu", { "ap-1": "left" });
     await lab.node("ap").stop();

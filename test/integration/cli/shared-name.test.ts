@@ -23,6 +23,8 @@ const authority = await TestAuthority.create(folder.path);
 const running = new AsyncDisposableStack();
 const nodes: ConfiguredNode[] = [];
 const seeds: string[] = [];
+/** The registries to which the balancer sends requests. */
+const backends: string[] = [];
 const wire = new LinkDirection();
 let balancer: RoundRobin;
 
@@ -88,7 +90,8 @@ beforeAll(async () => {
   await writeFile(adminPasswordFile, PASSWORD);
   for (const node of NAMES) nodes.push(await start(node, { auth: { adminPasswordFile }, join: seeds.slice(0, 1) }));
   await allMet();
-  balancer = running.use(await startRoundRobin(nodes.map(({ registry }) => registry)));
+  backends.push(...nodes.map(({ registry }) => registry));
+  balancer = running.use(await startRoundRobin(backends));
   await meridian("login -u admin --password-stdin", PASSWORD);
   // Unlike a password, a robot's token is checked faster than a change crosses the links.
   const { token }: { token: string } = JSON.parse(await meridian("robot add operator --format json"));
@@ -272,7 +275,10 @@ test("every member names, reviews and admits a node that has called only one of 
 
 test("a member leaves and is admitted again", async () => {
   await meridian("members leave ap-1");
+  // As a health check would. A node that has left has no key with which to verify a token.
+  const removed = backends.splice(NAMES.indexOf("ap-1"), 1);
   await meridian("members admit ap-1");
+  backends.push(...removed);
 
   await allMet();
 }, 120_000);

@@ -119,7 +119,7 @@ test("one login lets another node leave, which lasts until it is admitted", asyn
   expect(await meridian("members", "leave", "eu-1")).toEqual({
     exitCode: 0,
     out: "eu-1 left\n",
-    err: expect.stringMatching(/^eu-1 has left\n$/m),
+    err: expect.stringMatching(/^eu-1 has left\nerase the disk of eu-1 .*\n$/m),
   });
   expect((await meridian("audit")).out).toMatch(/admin .*member\.leave +eu-1/);
   await going.stop();

@@ -171,6 +171,17 @@ test("an evicted node evicts the lost members after a total loss, which counts o
   expect([await pullAt(us), await changeAt(us, "evict", "ap-1")]).toEqual([503, 503]);
 });
 
+test("the backup of a node that has left revives a lost cluster", async () => {
+  const [eu, us] = await startPair();
+  await eu.cli("members leave us-1");
+  await eu.stop();
+  await restoreAfterTotalLoss(us);
+
+  expect(await us.cli("members admit us-1")).toMatchObject({ exitCode: 0, out: "us-1 alive\n" });
+
+  await eventually(async () => (await pullAt(us)) === 200);
+});
+
 test("a replaced machine with the CA's key does not end its revocation by renewing its own certificate", async () => {
   const eu = await startFounder();
   const us = await startMachine(

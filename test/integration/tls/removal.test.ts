@@ -102,8 +102,25 @@ test("the only node with the CA's key leaves only with --force, as its dry run s
   expect((await eu.request("/api/v1/members", { method: "POST", headers, body })).statusCode).toBe(400);
   expect(await us.cli("members leave eu-1 --dry-run")).toMatchObject(refusal);
   expect(await us.cli("members leave eu-1")).toMatchObject(refusal);
-  expect(await us.cli("members leave eu-1 --dry-run --force")).toMatchObject({ exitCode: 0, out: "" });
-  expect(await us.cli("members leave eu-1 --force")).toMatchObject({ exitCode: 0, out: "eu-1 left\n" });
+  const err = expect.stringContaining("warning: eu-1 has the CA's key");
+  expect(await us.cli("members leave eu-1 --dry-run --force")).toMatchObject({ exitCode: 0, out: "", err });
+  expect(await us.cli("members leave eu-1 --force")).toMatchObject({ exitCode: 0, out: "eu-1 left\n", err });
+});
+
+test.for(["a member", "the node itself"])("a leave at %s names the member that does not answer", async (where) => {
+  const eu = await startFounder();
+  const [us, ap] = [await enroll(eu, "us-1"), await enroll(eu, "ap-1")];
+  const at = where === "a member" ? eu : us;
+  await eventually(async () => await reaches(at, ap));
+  expect((await at.cli("members leave us-1 --dry-run")).err).not.toContain("warning");
+  await ap.stop();
+  await eventually(async () => !(await reaches(at, ap)));
+
+  for (const command of ["members leave us-1 --dry-run", "members leave us-1"]) {
+    const { err } = await at.cli(command);
+    expect(err).toContain("the old key until they catch up: ap-1\n");
+    expect(err).toContain("erase the disk of us-1");
+  }
 });
 
 test("a machine that has left stays out on an empty disk, until it is admitted", async () => {

@@ -119,6 +119,24 @@ describe("a name of an htpasswd file", () => {
     expect(accessAt(ap)).toEqual([]);
   });
 
+  test.each([
+    ["keeps them if a file of several users becomes empty", `alice:${HASH}\nbob:${HASH}`, "", ["own", "team"]],
+    ["loses them if that file has only a comment left", `alice:${HASH}\nbob:${HASH}`, "# nobody\n", []],
+    ["loses them if its line was the last", `alice:${HASH}`, "", []],
+  ])("%s", async (_, before, after, access) => {
+    const { eu, ap, wait } = await withAlice();
+    write(eu, before);
+    await wait(2_000);
+
+    write(eu, after);
+    await wait();
+    expect(accountsOf(ap).directory.current.byName.has("alice")).toBe(false);
+    write(eu, before);
+    await wait(2_000);
+
+    expect(accessAt(ap)).toEqual(access);
+  });
+
   test("keeps them if it returns within ten seconds, at any member and however often", async () => {
     const { eu, ap, listAlice, wait } = await withAlice();
 
@@ -182,7 +200,7 @@ describe("a name of an htpasswd file", () => {
 
     await expect(check()).rejects.toThrow("the logins that only its htpasswd file or OIDC rules have: alice");
     await listAlice(ap, "first");
-    expect(await check()).toBe("alive");
+    expect(await check()).toEqual({ status: "alive" });
   });
 
   test("also loses what it was given beyond a cut", async () => {

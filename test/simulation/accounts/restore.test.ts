@@ -392,18 +392,18 @@ test("an evicted node's backup can still revive a cluster that is lost", async (
   expect(keyOf(eu)).not.toEqual(key);
 });
 
-test("a node that had left takes its own admission after a restore, and then waits for its cluster", async () => {
+test("a node that had left needs a member's admission after a restore too", async () => {
   const { cluster, eu, goBack, resume } = await start(["eu-1", "us-1"]);
-  const us = cluster.at("us-1");
+  const admitAt = async (at: Member) =>
+    await at.run(async ({ changeMember }) => await changeMember.run(eu.name, "admit", SIGNAL, "admin"));
   await eu.run(async ({ changeMember }) => await changeMember.run(eu.name, "leave", SIGNAL, "admin"));
   await goBack();
-  await us.stop();
   await resume();
-  expect(phaseOf(eu)).toBe("ready");
 
-  await eu.run(async ({ changeMember }) => await changeMember.run(eu.name, "admit", SIGNAL, "admin"));
+  await expect(admitAt(eu)).rejects.toThrow("ask another node");
+  expect(await admitAt(cluster.at("us-1"))).toBe("alive");
 
   expect(phaseOf(eu)).toBe("pending");
-  await resume(us);
-  expect(phaseOf(eu)).toBe("ready");
+  await cluster.world.runFor(10_000);
+  expect([phaseOf(eu), keyOf(eu)]).toEqual(["ready", keyOf(cluster.at("us-1"))]);
 });

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { Authenticator } from "../../../nodes/http/auth/authenticator.ts";
@@ -93,6 +94,26 @@ test("a node fetches again a key whose file is damaged", async () => {
   await cluster.world.runFor(3_000);
 
   expect([read(us), us.keyFiles.image()]).toEqual(["value", intact]);
+});
+
+test.each(["an empty", "an older"])("a start on %s store erases no key that the real store needs", async (kind) => {
+  const cluster = await SimCluster.start(["eu-1"], { config: { ...AUTH, join: [] } });
+  const eu = cluster.at("eu-1");
+  await set(eu, "old");
+  const other = kind === "an empty" ? new SimKv() : await eu.backUp();
+  await set(eu, "new");
+  const [real, keys] = [eu.kv, keysOf(eu)];
+
+  await eu.restartOn(other);
+  await cluster.world.runFor(15_000);
+  await eu.restartOn(real);
+
+  expect(read(eu)).toBe("new");
+  if (kind === "an empty") expect(keysOf(eu)).toEqual(keys);
+  const before = filesOf(eu);
+  await set(eu, "newer");
+  await cluster.world.runFor(1_000);
+  expect(before.filter((id) => !filesOf(eu).includes(id))).toHaveLength(1);
 });
 
 test("a node that cannot store a key sets no secret, but still evicts", async () => {
@@ -203,6 +224,22 @@ test.each(["eu-1", "ap-1"])("after a leave that %s took, the old key signs nothi
   expect(await Array.fromAsync(issued, async (session) => await accepts(eu, session))).toEqual(issued.map(() => true));
   await eu.run(async ({ accounts }) => await accounts.rotateKey("admin"));
   expect(await Array.fromAsync(issued, async (session) => await accepts(eu, session))).toEqual(issued.map(() => false));
+});
+
+test.each([config, AUTH, {}])("a name that has left gets no key until it is admitted, with %o", async (keys) => {
+  const { cluster, eu, ap } = await startThree(keys);
+  const statusOfAp = () => eu.node.operations.changeMember.find(ap.name).status;
+  await leave(eu, ap);
+  await set(eu, "value");
+
+  await ap.restartOn(new SimKv());
+  await cluster.world.runFor(20_000);
+  expect([["left", "evicted"].includes(statusOfAp()), read(ap)]).toEqual([true, undefined]);
+  expect(filesOf(ap).filter((id) => filesOf(eu).includes(id))).toEqual([]);
+
+  await eu.run(async ({ changeMember }) => await changeMember.run(ap.name, "admit", SIGNAL, "admin"));
+  await cluster.world.runFor(20_000);
+  expect([statusOfAp(), read(ap)]).toEqual(["alive", "value"]);
 });
 
 test("a node leaves only when another has stored its keys, and says if it cannot erase them", async () => {

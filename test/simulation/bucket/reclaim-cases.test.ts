@@ -122,9 +122,7 @@ describe("a node that returns", () => {
     const running = reclaiming(scene.eu, { deletesUnknown: true });
     await untilDeleting(scene);
 
-    await scene.gone.run(async ({ departures, changeMember }) => {
-      await departures.run(changeMember.find(scene.gone.name), { action: "rejoin" }, SIGNAL);
-    });
+    await scene.world.run(scene.gone.process.membership.rejoin(true));
     await scene.world.runFor(1_500);
     scene.bucket.faults.latencyMs = 2;
 

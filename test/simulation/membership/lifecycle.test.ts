@@ -213,7 +213,7 @@ describe("a leave through another node", () => {
     });
   });
 
-  test("frees the name for an empty directory", async () => {
+  test("frees the name for an empty directory, once that is admitted", async () => {
     const { cluster, world, one, two, us } = await three();
     await two.push(REPO, LAYER);
     await change(one, "leave", two);
@@ -224,12 +224,15 @@ describe("a leave through another node", () => {
     const successor = new Member(cluster, two.name);
     await successor.start();
     await world.runFor(10_000);
+    expect([statuses(successor, one, us), failing(successor)]).toEqual([["evicted", "evicted"], ["membership"]]);
+    await change(one, "admit", successor);
+    await world.runFor(10_000);
 
     expect([statuses(successor, one, us), failing(successor)]).toEqual([["alive", "alive"], []]);
     await successor.pull(REPO, LAYER);
   });
 
-  test("is over once a release that ignores the departure has rejoined", async () => {
+  test("counts as an eviction once a release that ignores the departure has run", async () => {
     const { world, one, two } = await three();
     await change(one, "leave", two);
     const { self } = two.node;
@@ -242,7 +245,7 @@ describe("a leave through another node", () => {
 
     await two.start();
 
-    expect(statuses(two, two)).toEqual(["alive"]);
+    expect(statuses(two, two)).toEqual(["evicted"]);
   });
 
   test("fails when the node restarts in the middle, which then stays a member", async () => {

@@ -27,7 +27,9 @@ async function leave(member: Member): Promise<unknown> {
 /** Resolves with the member's status, or with the message of the refusal. */
 async function leaveWith(at: Member, { name }: Member, options: { isForced?: boolean; isDryRun?: boolean }) {
   const request = { node: name, actor, ...options };
-  return await at.run(async ({ changeMember }) => await changeMember.leave(request, SIGNAL).catch(messageOf));
+  return await at.run(
+    async ({ changeMember }) => await changeMember.leave(request, SIGNAL).then(({ status }) => status, messageOf),
+  );
 }
 
 async function restricted(...names: readonly string[]): Promise<SimCluster> {

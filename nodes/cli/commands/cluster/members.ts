@@ -16,7 +16,7 @@ import { type Column, formatTable } from "../../terminal/table.ts";
 import { addExamples } from "../accounts/api-command.ts";
 import { type FailingPulls, findFailingPulls, type NodeRemoval, warnOfFailingPulls } from "./failing-pulls.ts";
 import { expectNoInviteOptions, type InviteOptions, invite, withInviteOptions } from "./invite.ts";
-import { expectRotated, reportSecrets } from "./removed-secrets.ts";
+import { expectRotated, reportDeparture, reportSecrets } from "./removed-secrets.ts";
 
 const COLUMNS: readonly Column[] = [
   { title: "NODE" },
@@ -202,7 +202,9 @@ async function dryRun({ action, node }: NodeRemoval, options: InviteOptions, ses
   if (removal !== undefined) reportSecrets({ node, stage: "planned", removal }, options, session);
   warnOfFailingPulls(found, session);
   if (action === "leave") {
-    await client.changeMember({ node, action, dryRun: true, ...(options.force && { force: true }) }, session.signal);
+    const json = { node, action, dryRun: true, ...(options.force && { force: true }) };
+    const { departure } = await client.changeMember(json, session.signal);
+    if (departure !== undefined) reportDeparture(node, departure, options, session);
   }
   if (options.dryRun === true) note(session, options.quiet, "nothing was changed");
 }
@@ -233,6 +235,7 @@ async function change(action: MemberAction, node: string, options: InviteOptions
   const failing = action === "drain" ? await checkPulls() : before;
   await printResult(session, options.format, { value: { ...outcome, ...failing?.json }, text: `${node} ${state}\n` });
   if (outcome.removal) reportSecrets({ node, stage: "evicted", removal: outcome.removal }, options, session);
+  if (outcome.departure) reportDeparture(node, outcome.departure, options, session);
   if (failing !== undefined) warnOfFailingPulls(failing, session);
   expectRotated(node, outcome.removal);
 }

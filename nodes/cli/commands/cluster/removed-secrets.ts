@@ -1,4 +1,4 @@
-/** Tells the operator what becomes of the secrets of an evicted or replaced machine. */
+/** Tells the operator what becomes of the secrets of a machine that leaves, or is evicted or replaced. */
 import type { RemovalJson } from "../../../../shared/api/removal.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, warn } from "../../terminal/output.ts";
@@ -20,12 +20,7 @@ type Report = {
 type Options = { readonly quiet?: boolean | undefined; readonly keepKey?: true };
 
 export function reportSecrets({ node, stage, removal }: Report, options: Options, session: Session): void {
-  if (removal.caKey) {
-    warn(
-      session,
-      `${node} has the CA's key, with which anybody can join: replace the CA, unless that disk was destroyed`,
-    );
-  }
+  warnOfCaKey(node, removal, session);
   if (!removal.accounts) return;
   if (options.keepKey === true) {
     note(session, options.quiet, `the signing key is kept: whoever has the disk of ${node} can log in as anybody`);
@@ -36,6 +31,20 @@ export function reportSecrets({ node, stage, removal }: Report, options: Options
   note(session, options.quiet, `${node} also knew these; if it was stolen, follow docs/stolen-machine.md:`);
   for (const secret of secretsOf(removal)) note(session, options.quiet, `  ${secret}`);
   note(session, options.quiet, `afterwards take a new backup: without it, a restored cluster trusts ${node}`);
+}
+
+/** A node that leaves erases the cluster's keys, but no file that its configuration names. */
+export function reportDeparture(node: string, departure: RemovalJson, { quiet }: Options, session: Session): void {
+  warnOfCaKey(node, departure, session);
+  if (departure.accounts) for (const gap of gapsOf(node, departure)) warn(session, safeText(gap));
+  const files = "images, password hashes, and the keys and passwords that its configuration names";
+  note(session, quiet, `erase the disk of ${node} before you give it away: a leave does not delete ${files}`);
+}
+
+function warnOfCaKey(node: string, { caKey }: RemovalJson, session: Session): void {
+  if (!caKey) return;
+  const remedy = "replace the CA, unless that disk is erased or destroyed";
+  warn(session, `${node} has the CA's key, with which anybody can join: ${remedy}`);
 }
 
 /** @throws {CliError} if the eviction left the signing key as it was, so that no script takes it for complete. */
