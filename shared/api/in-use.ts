@@ -1,6 +1,7 @@
 /** Lists of the images that run on a platform, such as a Kubernetes cluster. */
 import { type Static, Type } from "typebox";
 import { PLATFORM_TEXT } from "../oci/platform-match.ts";
+import { BlockedImagesSchema } from "./blocked-images.ts";
 import { defineEndpoints } from "./endpoint.ts";
 import { count, flag, ImageQuerySchema, listOf, oneOf, optionalText, strictObject, text } from "./fields.ts";
 
@@ -38,18 +39,6 @@ const InUseImageSchema = Type.Object({
   ...MISSING_FIELDS,
 });
 export type InUseImageJson = Static<typeof InUseImageSchema>;
-
-const BlockedImageSchema = Type.Object({
-  image: text("As it was reported."),
-  reason: text("Why the security policy objects to it."),
-  graceEndsAt: optionalText("It is served until then. Absent if it is refused now."),
-});
-export type BlockedImageJson = Static<typeof BlockedImageSchema>;
-
-export const BlockedImagesSchema = listOf(
-  BlockedImageSchema,
-  "The listed images that the security policy refuses, or will after their grace period. Absent if there are none.",
-);
 
 const ListSchema = Type.Object({
   list: text("Its name."),

@@ -1,5 +1,6 @@
 /** Says where an image runs, and whether it is blocked, for the CLI and the console. */
-import type { BlockedImageJson, InUseListJson } from "../api/in-use.ts";
+import type { BlockedImageJson } from "../api/blocked-images.ts";
+import type { InUseListJson } from "../api/in-use.ts";
 
 export const FORCE_HINT = "meridian rm --force removes it anyway, and what runs it then cannot start again";
 

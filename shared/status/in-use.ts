@@ -1,5 +1,5 @@
+import type { BlockedImageJson } from "../api/blocked-images.ts";
 import type { ClusterJson } from "../api/cluster.ts";
-import type { BlockedImageJson } from "../api/in-use.ts";
 import { pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 import { describeBlock } from "./in-use-text.ts";

@@ -2,7 +2,7 @@
  * Finds the images in use that the gate refuses, or will after their grace period. A scan, a signature, the policy, a
  * lost scanner and time can each change that, so it polls the gate, whose decisions are cached.
  */
-import type { BlockedImageJson } from "../../../shared/api/in-use.ts";
+import type { BlockedImageJson } from "../../../shared/api/blocked-images.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { formatListedImage } from "../../../shared/crdt/in-use.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
