@@ -62,6 +62,7 @@ class Regions {
           .withEnvironment({
             MERIDIAN_NODE: `${region}-1`,
             MERIDIAN_REGION: region,
+            MERIDIAN_INSECURE: "true",
             MERIDIAN_JOIN: peersOf(region),
             MERIDIAN_ADVERTISE_REGISTRY: `http://${region}:5000`,
             MERIDIAN_ADVERTISE_PEER: `${region}:7000`,

@@ -11,7 +11,7 @@ export const GATE_BUGS = [
       'return found?.reason === "pending" && this.#deps.firstScans.scannerState(repo) !== "reachable" ? undefined : found;',
     breaks: "no node serves what it blocks",
     scenario,
-    seed: 1,
+    seed: 10,
   },
   {
     name: "keep a cached decision after its grace period",
@@ -20,7 +20,7 @@ export const GATE_BUGS = [
     wrong: "true",
     breaks: "no node serves what it blocks",
     scenario,
-    seed: 1,
+    seed: 2,
   },
   {
     name: "begin a grace period anew with each rescan",
@@ -29,6 +29,6 @@ export const GATE_BUGS = [
     wrong: "first.sinceMs && Math.max(first.sinceMs, state.sinceMs)",
     breaks: "no grace period is renewed",
     scenario,
-    seed: 1,
+    seed: 2,
   },
 ] as const;
