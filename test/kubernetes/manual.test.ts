@@ -194,12 +194,23 @@ test("no pull and no push fails through a rolling upgrade, and a slow upload fin
   expect(new Set(Object.values(await pods(".spec.containers[0].image")))).toEqual(new Set([`${IMAGE}:next`]));
 });
 
+/** What the guide says of a name that has left before. */
+const ADD_AGAIN = `
+  echo 'replicas: 3' >> us.yaml
+  deploy us
+  kubectl --context us wait pod/meridian-2 --for=create --timeout=1m
+  kubectl --context us wait pod/meridian-2 --for=jsonpath='{.status.phase}'=Running --timeout=1m
+  timeout 30 bash -c 'until kubectl --context us logs meridian-2 | grep "the node is ready"; do sleep 1; done'
+  meridian members admit us-2
+  kubectl --context us wait pod/meridian-2 --for=condition=Ready --timeout=1m`;
+
 test.each(["first", "second"])(
   "none fails while a node is added and removed a %s time, and no other pod restarts",
   async (time) => {
     const before = await containers();
 
-    expect(await traffic.during(`${time}-scale-up`, async () => await manual.follow("Adding a node"))).toEqual([]);
+    const add = async () => await (time === "first" ? manual.follow("Adding a node") : manual.type(ADD_AGAIN));
+    expect(await traffic.during(`${time}-scale-up`, add)).toEqual([]);
     expect(await manual.type("meridian members")).toMatch(/us-2 .*alive/);
     expect(await traffic.during(`${time}-scale-down`, async () => await manual.follow("Removing a node"))).toEqual([]);
 
