@@ -17,6 +17,7 @@ export const ADDED_KEYS: AddedKeys = {
   "immutable[].expirable": ({ immutable = [] }) => immutable.some(({ expirable }) => expirable !== undefined),
   "upstreams[].credentialsSecret": ({ upstreams = [] }) => upstreams.some((rule) => "credentialsSecret" in rule),
   "exports[].credentialsSecret": ({ exports = [] }) => exports.some((rule) => "credentialsSecret" in rule),
+  webhooks: ({ webhooks }) => webhooks !== undefined,
   bans: ({ bans }) => bans !== undefined,
   "security[].fixableOnly": ({ security = [] }) => security.some(({ fixableOnly }) => fixableOnly !== undefined),
   "security[].grace": ({ security = [] }) => security.some(({ grace }) => grace !== undefined),

@@ -7,11 +7,13 @@ import type { PolicyVersion } from "./stored-policy.ts";
 export function effectsOfLoser({ text }: PolicyVersion): string[] {
   const read = readYaml(text, POLICY_SCHEMA);
   const hasUpstreams = read.kind === "valid" && read.value.upstreams !== undefined;
+  const hasWebhooks = read.kind === "valid" && (read.value.webhooks ?? []).length > 0;
   return [
     "Its never, immutable and security rules and its networks apply too, until an apply or a rollback settles the conflict.",
     ...(hasUpstreams
       ? ["Its upstreams still refuse pushes and limit what is fetched, but only the winner's are read."]
       : []),
+    ...(hasWebhooks ? ["Its webhooks that the winner lacks get nothing, and their events wait."] : []),
   ];
 }
 

@@ -47,7 +47,8 @@ function ruleChanges(section: string, before: readonly NamedRule[], after: reado
 }
 
 function rulesOf(section: unknown): readonly NamedRule[] {
-  return (isJsonArray(section) ? section : []).filter(isJsonObject).map((rule, index) => {
+  return (isJsonArray(section) ? section : []).filter(isJsonObject).map(({ name: given, ...rule }, index) => {
+    if (typeof given === "string") return { number: index + 1, name: given, values: new Map(flatten(rule, "")) };
     const { match, prefix, from, tags, to, vulnerability, digest, ...rest } = rule;
     const selected = joined([match ?? prefix ?? from, tags], ":");
     const name = joined([joined([vulnerability ?? digest, selected], " in "), to], " to ");

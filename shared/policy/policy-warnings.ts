@@ -6,6 +6,7 @@ import { banWarnings, exceptionWarnings, securityWarnings } from "./security-che
 import { shadowedRules } from "./shadowed-rules.ts";
 import { timeoutWarnings } from "./timeout-checks.ts";
 import { upstreamWarnings } from "./upstream-checks.ts";
+import { webhookWarnings } from "./webhook-checks.ts";
 
 /** Returns the warnings that follow from a valid policy alone, in whichever cluster it is applied. */
 export function policyWarnings(policy: Policy): PolicyWarningJson[] {
@@ -18,6 +19,7 @@ export function policyWarnings(policy: Policy): PolicyWarningJson[] {
     exceptionWarnings,
     banWarnings,
     timeoutWarnings,
+    webhookWarnings,
   ];
   return checks.flatMap((check) => check(policy));
 }

@@ -22,6 +22,8 @@ import type { RetentionRule } from "./sections/retention.ts";
 import { parseRetentionRule, RETENTION_RULE } from "./sections/retention.ts";
 import { parseSecurityRule, SECURITY_RULE, type SecurityRule } from "./sections/security.ts";
 import { parseUpstreamRule, UPSTREAM_RULE, type UpstreamRule } from "./sections/upstreams.ts";
+import { mergeWebhooks, WEBHOOK_RULE, type WebhookRule } from "./sections/webhooks.ts";
+import type { WebhookStart } from "./webhook-starts.ts";
 
 const SECTION_RULES_MAX = 500;
 const FORGET_DELETES_MS_MIN = 1_000;
@@ -51,6 +53,7 @@ export const POLICY_SCHEMA = closedObject({
   trustedRoot: Type.Optional(TRUSTED_ROOT),
   upstreams: section(UPSTREAM_RULE, "Other registries whose images are cached."),
   exports: section(EXPORT_RULE, "Images that are pushed to other registries."),
+  webhooks: section(WEBHOOK_RULE, "Receivers to which events are posted."),
   forgetDeletesAfter: Type.Optional(
     checkedString(
       (text) => (parseDuration(text) ?? 0) >= FORGET_DELETES_MS_MIN,
@@ -95,6 +98,8 @@ export type Policy = {
   readonly upstreamPrefixes: readonly string[];
   /** Every matching export rule applies, not only the first. */
   readonly exports: readonly ExportRule[];
+  /** Includes those that only conflicting versions have, as held. */
+  readonly webhooks: readonly WebhookRule[];
   readonly forgetDeletesAfterMs: number | undefined;
 };
 
@@ -123,6 +128,7 @@ export function parsePolicy(document: PolicyDocument): Policy {
     upstreams: (document.upstreams ?? []).map(parseUpstreamRule),
     upstreamPrefixes: (document.upstreams ?? []).map(({ prefix }) => prefix),
     exports: (document.exports ?? []).map(parseExportRule),
+    webhooks: document.webhooks ?? [],
     forgetDeletesAfterMs: parseDuration(document.forgetDeletesAfter ?? ""),
   };
 }
@@ -173,6 +179,10 @@ export function mergeConflicting(winner: Policy, losers: readonly Policy[]): Pol
       return { ...rule, allow: { ...rule.allow, matches } };
     }),
     upstreamPrefixes: all.flatMap(({ upstreamPrefixes }) => upstreamPrefixes),
+    webhooks: mergeWebhooks(
+      winner.webhooks,
+      losers.flatMap(({ webhooks }) => webhooks),
+    ),
   };
 }
 
@@ -189,6 +199,9 @@ export type PolicyView = {
   /** Identifies the versions behind `current()`, equally on all nodes and across restarts. Empty without a policy. */
   readonly revision: () => string;
   readonly wasApplied: () => boolean;
+  /** Whether any version has had a `webhooks` section. From then on the key of the nodes' configuration is ignored. */
+  readonly hasHadWebhooks: () => boolean;
+  readonly webhookStart: (name: string) => WebhookStart | undefined;
   /** Why nothing may be deleted or evicted by `current()`: edits conflict, or one cannot be read. */
   readonly whyUnsettled: () => string | undefined;
   readonly unreadable: () => UnreadablePolicy | undefined;

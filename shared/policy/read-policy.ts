@@ -19,6 +19,7 @@ import type { ReplicationRule } from "./sections/replication.ts";
 import { hasNever, OTHER_REGIONS } from "./sections/replication.ts";
 import type { SecurityRule } from "./sections/security.ts";
 import { upstreamProblems } from "./upstream-checks.ts";
+import { webhookProblems } from "./webhook-checks.ts";
 
 /** Leaves room in the stored document for JSON's escapes. */
 const POLICY_BYTES_MAX = 100 * 1024;
@@ -59,6 +60,7 @@ export function* readPolicyInSteps(
     ...regionProblems(policy, regions, ctx).take(PROBLEMS_MAX),
     ...networkProblems(policy).take(PROBLEMS_MAX),
     ...upstreamProblems(policy).take(PROBLEMS_MAX),
+    ...webhookProblems(policy).take(PROBLEMS_MAX),
     ...(yield* problemsOf(exportProblems(policy))),
   ];
   return problems.length > 0

@@ -28,6 +28,7 @@ import {
 import type { RetentionRule } from "./sections/retention.ts";
 import { banLosses, securityLosses } from "./security-checks.ts";
 import { upstreamLosses } from "./upstream-checks.ts";
+import { webhookLosses } from "./webhook-checks.ts";
 
 type Loss = string | false;
 
@@ -68,6 +69,7 @@ export function removedProtections(before: Policy, after: Policy, regions: reado
     ...compare("networks", (analysis) => networkLosses(analysis, before, after)),
     ...compare("upstreams", (analysis) => upstreamLosses(analysis, before, after)),
     ...compare("exports", (analysis) => exportLosses(analysis, before, after)),
+    ...webhookLosses(before, after),
   ];
   // Conflicting versions have most of their rules in common.
   return [...new Map(removed.map((one) => [one.message, one])).values()];

@@ -7,6 +7,7 @@ import { type Static, Type } from "typebox";
 import type { ClusterDocument } from "../crdt/document.ts";
 import { defineCollection } from "../crdt/document.ts";
 import type { Version } from "../crdt/register.ts";
+import { WEBHOOK_START } from "./webhook-starts.ts";
 
 const EXTENSION = Type.Object({ text: Type.String() });
 
@@ -21,6 +22,7 @@ const STORED_POLICY = Type.Object({
   rollbackOf: Type.Optional(Type.Integer()),
   /** The `historyName` of the version that was current when this one was written. */
   parent: Type.Optional(Type.String()),
+  webhookStarts: Type.Optional(Type.Array(WEBHOOK_START)),
 });
 
 export type StoredPolicy = Static<typeof STORED_POLICY>;

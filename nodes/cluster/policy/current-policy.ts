@@ -17,6 +17,7 @@ import {
 import { refusedGlobs } from "../../../shared/policy/refused-globs.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import { ANY_POLICY, originalTextOf, POLICY, POLICY_NAME, revisionOf } from "../../../shared/policy/stored-policy.ts";
+import { type WebhookStart, webhookStartsOf } from "../../../shared/policy/webhook-starts.ts";
 import { unawaited } from "../../../shared/unawaited.ts";
 import { PROBLEMS_MAX } from "../../../shared/yaml/check-value.ts";
 import { describeProblem } from "../../../shared/yaml/problem.ts";
@@ -33,6 +34,7 @@ type Snapshot = {
   readonly revision: string;
   readonly unreadable: UnreadablePolicy | undefined;
   readonly refusedGlobs: readonly string[];
+  readonly webhookStarts: ReadonlyMap<string, WebhookStart> | undefined;
 };
 
 export async function openPolicyView(
@@ -62,6 +64,8 @@ export async function openPolicyView(
     current: () => snapshot().policy,
     revision: () => snapshot().revision,
     wasApplied: () => snapshot().document !== undefined,
+    hasHadWebhooks: () => snapshot().webhookStarts !== undefined || snapshot().policy.document.webhooks !== undefined,
+    webhookStart: (name) => snapshot().webhookStarts?.get(name),
     whyUnsettled: () => {
       const { unreadable, texts } = snapshot();
       if (unreadable !== undefined) return "this node cannot read the cluster's policy";
@@ -93,6 +97,7 @@ function snapshotOf(document: Snapshot["document"], lastReadable: readonly strin
     texts,
     policy: withHub(winner === undefined ? fallbackPolicy : mergeConflicting(winner, losers), hub),
     revision: revisionOf(versions),
+    webhookStarts: webhookStartsOf(stored),
     unreadable:
       problem === undefined ? undefined : { problem, fallback: winner === undefined ? "none" : "last-readable" },
     refusedGlobs: policies.flatMap((one) =>

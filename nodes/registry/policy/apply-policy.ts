@@ -3,6 +3,7 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
+import { defined } from "../../../shared/defined.ts";
 import { decodeText } from "../../../shared/encoding/text.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type AddedKeys, addedKeysIn } from "../../../shared/policy/added-keys.ts";
@@ -24,6 +25,7 @@ import {
   revisionOf,
   type StoredPolicy,
 } from "../../../shared/policy/stored-policy.ts";
+import { nextWebhookStarts } from "../../../shared/policy/webhook-starts.ts";
 import { type Diagnostic, formatDiagnostic, type KeyPath, type Problem } from "../../../shared/yaml/problem.ts";
 import type { YamlDocument, YamlResult } from "../../../shared/yaml/read-yaml.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
@@ -32,6 +34,7 @@ import { outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import { expectSeedsAnswered, type MemberSources } from "../../cluster/membership/unanswered-seeds.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
 import { hasScanner } from "../../cluster/scanning/scan-owner.ts";
+import type { Ports } from "../../ports/ports.ts";
 import type { FloorView } from "../../storage/floor/floor-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PushedImages } from "./pushed-images.ts";
@@ -55,6 +58,7 @@ export type AppliedPolicy = {
 export type ApplyPolicyDeps = MemberSources &
   SyncBarrierDeps & {
     readonly config: Pick<NodeConfig, "gc">;
+    readonly clock: Ports["clock"];
     readonly metadata: Metadata;
     readonly floor: Pick<FloorView, "current">;
     readonly accounts: Pick<Accounts, "auditLog" | "phase" | "directory">;
@@ -144,7 +148,7 @@ export class ApplyPolicy {
    * never answered, or a member cannot read a key; 412 when `ifRevision` is not in force.
    */
   async run({ text: rawText, actor, ifRevision, rollbackOf }: ApplyPolicyRequest): Promise<AppliedPolicy> {
-    const { metadata } = this.#deps;
+    const { metadata, clock } = this.#deps;
     expectSeedsAnswered(this.#deps, "apply the policy");
     const { text, value } = await this.#validateForApply(rawText, rollbackOf);
     const removed = this.removedBy(value);
@@ -161,11 +165,13 @@ export class ApplyPolicy {
       }
 
       const version = Math.max(0, ...versions.map((one) => one.version)) + 1;
+      const webhookStarts = nextWebhookStarts(versions, value.document.webhooks, Math.floor(clock.wallMs()));
       const stored: StoredPolicy = {
         version,
         text,
         ...(rollbackOf === undefined ? {} : { rollbackOf }),
         ...(winner === undefined ? {} : { parent: historyName(winner.version, winner.dot.origin) }),
+        ...defined({ webhookStarts }),
       };
       await transaction.putDocument(POLICY_HISTORY, historyName(version, metadata.self.origin), stored);
       await transaction.putDocument(POLICY, POLICY_NAME, stored);
