@@ -5,6 +5,7 @@ import { isSecureUrl } from "../../../shared/auth/secure-url.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import { ClientAuthentication } from "./client-authentication.ts";
 import { ProviderFault } from "./provider-errors.ts";
 import type { SsoSettings } from "./settings.ts";
 
@@ -12,20 +13,21 @@ const CALL_TIMEOUT_MS = 10_000;
 
 export async function discover(settings: SsoSettings): Promise<openid.Configuration> {
   const issuer = new URL(settings.issuer);
-  const configuration = await openid.discovery(
-    issuer,
-    settings.clientId,
-    {},
-    clientAuthentication(settings.clientSecret),
-    {
-      [openid.customFetch]: fetchFor(settings),
-      execute: [
-        openid.enableNonRepudiationChecks,
-        // oxlint-disable-next-line typescript/no-deprecated -- marked only as a warning; `fetchFor` keeps it to loopback
-        ...(issuer.protocol === "http:" ? [openid.allowInsecureRequests] : []),
-      ],
-    },
-  );
+  const { clientId, clientSecret } = settings;
+  // With a secret, the library adds no credentials, because `ClientAuthentication` does.
+  const credentials: openid.ClientAuth = clientSecret === undefined ? openid.None() : () => {};
+  const configuration = await openid.discovery(issuer, clientId, {}, credentials, {
+    [openid.customFetch]: fetchFor(settings),
+    execute: [
+      openid.enableNonRepudiationChecks,
+      // oxlint-disable-next-line typescript/no-deprecated -- marked only as a warning; `fetchFor` keeps it to loopback
+      ...(issuer.protocol === "http:" ? [openid.allowInsecureRequests] : []),
+    ],
+  });
+  if (clientSecret !== undefined) {
+    const supported = configuration.serverMetadata().token_endpoint_auth_methods_supported;
+    configuration[openid.customFetch] = fetchFor(settings, new ClientAuthentication(clientId, clientSecret, supported));
+  }
   // Require the exact issuer: the library accepts Entra ID's `common`, where any tenant could claim any group.
   const reportedIssuer = configuration.serverMetadata().issuer;
   if (URL.parse(reportedIssuer)?.href === issuer.href) return configuration;
@@ -38,24 +40,24 @@ export function providerUnavailableError({ issuer }: SsoSettings, why: string): 
   return new RegistryError("UNAVAILABLE", { hint }, { message, retryAfterSeconds: 5 });
 }
 
-/** Prefers `client_secret_post`, because providers disagree on how to encode the secret for Basic authentication. */
-function clientAuthentication(secret: string | undefined): openid.ClientAuth {
-  if (secret === undefined) return openid.None();
-  return (server, ...request) => {
-    const supportsPost = server.token_endpoint_auth_methods_supported?.includes("client_secret_post") === true;
-    (supportsPost ? openid.ClientSecretPost : openid.ClientSecretBasic)(secret)(server, ...request);
-  };
-}
-
-function fetchFor(settings: SsoSettings): openid.CustomFetch {
+function fetchFor(settings: SsoSettings, authentication?: ClientAuthentication): openid.CustomFetch {
   return async (url, { method, headers, body, redirect }) => {
     if (!isSecureUrl(url)) throw providerUnavailableError(settings, "it names an endpoint without https");
-    const form = body instanceof URLSearchParams ? body.toString() : null;
-    const response = await settings
-      .httpFetch(url, { method, headers, body: form, redirect, signal: AbortSignal.timeout(CALL_TIMEOUT_MS) })
-      .catch((error: unknown) => {
-        throw providerUnavailableError(settings, messageOf(error instanceof Error ? (error.cause ?? error) : error));
-      });
+    const send = async (form: URLSearchParams | undefined, credentials = {}) =>
+      await settings
+        .httpFetch(url, {
+          method,
+          headers: { ...headers, ...credentials },
+          body: form?.toString() ?? null,
+          redirect,
+          signal: AbortSignal.timeout(CALL_TIMEOUT_MS),
+        })
+        .catch((error: unknown) => {
+          throw providerUnavailableError(settings, messageOf(error instanceof Error ? (error.cause ?? error) : error));
+        });
+    // Only the token endpoint and the device authorization endpoint get a form, and both authenticate the client.
+    const form = body instanceof URLSearchParams ? body : undefined;
+    const response = await (form && authentication ? authentication.send(form, send) : send(form));
     const { status } = response;
     if (status >= 500 || status === 429) {
       throw new ProviderFault(providerUnavailableError(settings, `it answered ${status}`), tryParseJson(response.body));

@@ -3,6 +3,7 @@
 import * as openid from "openid-client";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
+import { formEncoded } from "./client-authentication.ts";
 
 const REASON_LENGTH_MAX = 500;
 
@@ -50,8 +51,8 @@ export function reasonOf(error: unknown, secrets: readonly (string | null | unde
   let reason = oauthErrorField(error, "error_description");
   for (const secret of secrets) {
     if (typeof secret !== "string" || secret === "") continue;
-    const encoded = new URLSearchParams({ "": secret }).toString().slice(1);
-    for (const spelling of [secret, encoded, encodeURIComponent(secret)]) reason = reason?.replaceAll(spelling, "…");
+    const spellings = [secret, formEncoded(secret), encodeURIComponent(secret)];
+    for (const spelling of spellings) reason = reason?.replaceAll(spelling, "…");
   }
   return reason?.slice(0, REASON_LENGTH_MAX);
 }
