@@ -1,5 +1,6 @@
 import { ACCESS_ROUTES } from "./api/accounts/access.ts";
 import { ACCESS_FILE_ROUTES } from "./api/accounts/access-files.ts";
+import { ACCESS_SECTION_ROUTES } from "./api/accounts/access-sections.ts";
 import { GROUP_ROUTES } from "./api/accounts/groups.ts";
 import { SESSION_ROUTES } from "./api/accounts/sessions.ts";
 import { SSO_ROUTES } from "./api/accounts/sso.ts";
@@ -78,6 +79,7 @@ export const ROUTES: readonly Route[] = [
   ...GROUP_ROUTES,
   ...SECRET_ROUTES,
   ...ACCESS_FILE_ROUTES,
+  ...ACCESS_SECTION_ROUTES,
   ...SESSION_ROUTES,
   ...SSO_ROUTES,
   ...ACCESS_ROUTES,

@@ -10,10 +10,10 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import { readAuthFiles, readInitialPassword, readSsoSecret } from "./auth-files.ts";
 import { checkCertificates } from "./certificates.ts";
 import { expectKnownCluster, readSeeds } from "./join-file.ts";
-import { jwksFilesOf, readJwksAtStart } from "./jwks-files.ts";
 import { explainListenFailure, withFreePort } from "./listen.ts";
 import { openOutbound, openWebhooks } from "./open-outbound.ts";
 import { explainOpenFailure, StartError } from "./start-error.ts";
+import { jwksFilesOf, readJwksAtStart } from "./superseded/jwks-files.ts";
 
 const ignore = (): void => undefined;
 const SILENT: Telemetry = { log: ignore, count: ignore, set: ignore, observe: ignore };

@@ -47,7 +47,6 @@ import { renewalClient } from "../rpc/tls/renewal-protocol.ts";
 import { loadAuthFiles, loadSso } from "./auth-files.ts";
 import { type Certificates, httpTlsOf, openCertificates } from "./certificates.ts";
 import { expectKnownCluster, readSeeds, updateJoinFile } from "./join-file.ts";
-import { loadJwksFiles } from "./jwks-files.ts";
 import { explainListenFailure, isPortInUse, withFreePort } from "./listen.ts";
 import { openGrpc } from "./open-grpc.ts";
 import { openOutbound, openWebhooks } from "./open-outbound.ts";
@@ -56,6 +55,7 @@ import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 import { warnAboutRuntime } from "./runtime-warnings.ts";
 import { explainOpenFailure, StartError } from "./start-error.ts";
 import { stopServing } from "./stop-serving.ts";
+import { loadJwksFiles } from "./superseded/jwks-files.ts";
 import { watchForTotalLoss } from "./total-loss.ts";
 
 /** The watchdog ends the process after this long. Health checks and peers have timed out well before. */

@@ -10,6 +10,7 @@ import { listEdges } from "../cluster/edges/describe-edges.ts";
 import { RepositoryPulls } from "../cluster/pulls/repository-pulls.ts";
 import { awaitReplication, catchUpBriefly } from "../cluster/replication/sync-barrier.ts";
 import { AccessRecords } from "../registry/accounts/access-records.ts";
+import { AccessSections } from "../registry/accounts/access-sections.ts";
 import { changePermissions } from "../registry/accounts/change-permissions.ts";
 import { ManageAccounts } from "../registry/accounts/manage-accounts.ts";
 import { ManageGroups } from "../registry/accounts/manage-groups.ts";
@@ -221,6 +222,7 @@ function accountOperations({ runtime, members, core, storage: { metadata }, acco
     accounts,
     manageAccounts: new ManageAccounts({ ...runtime, metadata, accounts }),
     accessRecords: new AccessRecords({ metadata, accounts }),
+    accessSections: new AccessSections({ ...core, accounts }),
     listRobotRecords: bind(listRobotRecords, { metadata, accounts }),
     updateRobotRecords: bind(updateRobotRecords, { metadata, accounts }),
     secrets: core.secrets,

@@ -1,6 +1,8 @@
 /** Builds a node's components ("parts") in tiers. Each function returns its own parts and those of the lower tiers. */
 
 import { MEMBER_KEYS } from "../../shared/auth/enrollment.ts";
+import { SECTIONS } from "../../shared/auth/sections.ts";
+import { ssoSecretUses } from "../../shared/auth/sso-section.ts";
 import { bind } from "../../shared/bind.ts";
 import { DELTA_LAYER_BYTES_MIN } from "../../shared/cluster/delta-job.ts";
 import { inboundOf } from "../../shared/cluster/inbound.ts";
@@ -242,12 +244,13 @@ async function openRules(lower: Awaited<ReturnType<typeof openStorage>>) {
   const policy = await openPolicyView(storage.metadata, runtime.telemetry, config.follow && hubRule(config.follow));
   const inUse = await InUseLists.open(storage.metadata, runtime.clock);
   const secretViews = await openSecretViews(storage.metadata);
-  return { ...lower, policy, addedKeys: lower.tunables.addedKeys ?? ADDED_KEYS, inUse, secretViews };
+  const sections = await DocumentView.open(storage.metadata, SECTIONS);
+  return { ...lower, policy, addedKeys: lower.tunables.addedKeys ?? ADDED_KEYS, inUse, secretViews, sections };
 }
 
 /** Returns what this node says of itself in each call. It changes with the origin, the accounts, the secrets and the policy. */
 function handshakeOf(
-  { config, tunables, storage, policy, addedKeys, secretViews }: Awaited<ReturnType<typeof openRules>>,
+  { config, tunables, storage, policy, addedKeys, secretViews, sections }: Awaited<ReturnType<typeof openRules>>,
   advertise: Advertised,
   enforcement: Enforcement,
 ): () => NodeInfo {
@@ -255,16 +258,16 @@ function handshakeOf(
   const announced = { advertise, version: VERSION, ...(inbound !== undefined && { inbound }) };
   return () => {
     const spoken = tunables.protocol ?? PROTOCOL;
-    // A node of the last release cannot fetch a cluster key.
-    const hasClusterKeys = enforcement.hasProtectedKey || secretViews.values.all().length > 0;
-    const protocol = hasClusterKeys ? latestOf(spoken) : protocolFor(policy.current().document, spoken, addedKeys);
+    // A node of the last release cannot fetch a cluster key, and would go on by its own OIDC rules and sign-on.
+    const needsLatest = enforcement.hasProtectedKey || secretViews.values.all().length + sections.all().length > 0;
+    const protocol = needsLatest ? latestOf(spoken) : protocolFor(policy.current().document, spoken, addedKeys);
     return enforcement.announce({ ...storage.metadata.self, ...announced, protocol });
   };
 }
 
 /** Builds peer discovery, membership and metadata replication. */
 async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, advertise: Advertised) {
-  const { config, isRescue, tunables, runtime, storage, policy, inUse, restored } = lower;
+  const { config, isRescue, tunables, runtime, storage, policy, inUse, restored, secretViews, sections } = lower;
   const [{ metadata, writeGate, unnamed, floor }, { join, forceSolo, labels, routes }] = [storage, config];
   const { auditPeriodMs: periodMs, laneRegistersMax, receivedRate } = tunables;
   const enforcement = await Enforcement.open(config, metadata, restored);
@@ -287,7 +290,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     isRedundantSeed: (seed): boolean => members.knownSeeds.isRedundant(seed),
   });
   const updateHandshake = (): void => directory.updateHandshake(ownInfo());
-  for (const source of [policy, enforcement.keys, lower.secretViews.values]) source.onChange(updateHandshake);
+  for (const source of [policy, enforcement.keys, secretViews.values, sections]) source.onChange(updateHandshake);
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
   const memberInfo = { ownInfo, labels, features: [...upgraded, ...configuredFeatures(config)] };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
@@ -339,13 +342,13 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
 
 /** Builds the cluster's keys and secrets. A section that can name a secret adds its uses here. */
 async function openSecrets(
-  { isRescue, ports, runtime, storage, policy, secretViews }: Awaited<ReturnType<typeof openRules>>,
+  { isRescue, ports, runtime, storage, policy, secretViews, sections }: Awaited<ReturnType<typeof openRules>>,
   members: Awaited<ReturnType<typeof openMembers>>,
   enforcement: Enforcement,
 ) {
   const ringDeps = { ...runtime, ...members, metadata: storage.metadata, keyFiles: ports.keyFiles, isRescue };
   const keyRing = await KeyRing.open(ringDeps, [enforcement.keys, secretViews.values]);
-  const uses = () => secretUsesOf(policy.current());
+  const uses = () => [...secretUsesOf(policy.current()), ...ssoSecretUses(sections.get("sso"))];
   return { keyRing, secrets: new Secrets({ ...runtime, ...storage, keyRing, uses }, secretViews) };
 }
 

@@ -56,6 +56,8 @@ const PROVIDER = Type.Object({
   /** Names that had a valid line, and now have an invalid one. They cannot log in, but keep their grants. */
   brokenUsers: Type.Optional(Type.Array(Type.String())),
   ...STORED_OIDC.properties,
+  /** The node's `auth.sso`, without its secret. It lets nobody in: the first `sso` section is compared with it. */
+  sso: Type.Optional(Type.Unknown()),
   /** How many times the node's `adminPasswordFile` has changed, and a fingerprint of its current content. */
   passwordFile: Type.Optional(Type.Object({ changes: Type.Integer(), fingerprint: Type.Optional(Type.String()) })),
   /** The hash of the token in the node's `jobsTokenFile`: see `jobs-robot.ts`. */

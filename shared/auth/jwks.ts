@@ -20,7 +20,11 @@ type KeySet = { readonly keys: readonly IssuerKey[]; readonly problems: readonly
  * @throws {Error} if it is not a key set. Messages never quote the file: a wrong file may hold a secret.
  */
 export function parseJwks(bytes: Uint8Array): KeySet {
-  const results = parseKeyList(bytes).map((key, index) => publicKeyOf(key, index + 1));
+  return signingKeysIn(parseKeyList(bytes));
+}
+
+export function signingKeysIn(list: readonly unknown[]): KeySet {
+  const results = list.map((key, index) => publicKeyOf(key, index + 1));
   const keys = results.filter((key) => typeof key === "object");
   const problems = results.filter((key) => typeof key === "string").slice(0, KEYS_MAX);
   if (keys.length === 0) problems.push("it holds no key for signatures");

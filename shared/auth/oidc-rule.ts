@@ -2,6 +2,7 @@
 
 import { type Static, Type } from "typebox";
 import { parseDuration } from "../units.ts";
+import type { Permission } from "./caller.ts";
 import { hashSecret } from "./secret-hash.ts";
 
 export const SESSION_DEFAULT = "1h";
@@ -20,9 +21,12 @@ const RULE = Type.Object({
   session: Type.Optional(Type.String()),
 });
 export type OidcRule = Static<typeof RULE> & {
-  /** Keys from a JWKS file. They replace OIDC discovery, even if the list is empty. */
+  /** Keys from a key set. They replace OIDC discovery, even if the list is empty. */
   readonly keys?: readonly IssuerKey[];
+  /** Only a rule of the `oidc` section has these. */
+  readonly grants?: RuleGrant[];
 };
+export type RuleGrant = { allow: Permission[]; match: string };
 export type ConfiguredRule = Static<typeof RULE> & { readonly jwksFile?: string };
 
 /**

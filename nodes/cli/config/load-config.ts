@@ -6,7 +6,7 @@ import { homedir } from "node:os";
 
 import { type NodeConfig, parseNodeConfig } from "../../../shared/config/config.ts";
 import { applyEnvironment, expandHome } from "../../../shared/config/environment.ts";
-import { ownerlessRuleProblems } from "../../../shared/config/sections/auth.ts";
+import { ownerlessRuleProblems } from "../../../shared/config/superseded/oidc.ts";
 import { configWarnings } from "../../../shared/config/warnings.ts";
 import { describeProblem, formatDiagnostic, type Problem } from "../../../shared/yaml/problem.ts";
 import { parseYaml, type YamlDocument } from "../../../shared/yaml/read-yaml.ts";

@@ -1,7 +1,7 @@
 /**
  * Keeps in memory who can log in and what each account may do, so that authorization never waits for the disk.
  *
- * The sources are the replicated documents (users, robots, groups, grants, people from single sign-on) and each
+ * The sources are the replicated documents (users, robots, groups, grants, people, the `oidc` and `sso` sections) and each
  * member's *providers*: the htpasswd users and OIDC rules of its own files, which it publishes for its peers. A change
  * discards the snapshot, and the next reader builds a new one. A name can be removed and used again, so a grant or a
  * group membership counts only for the account that it was made for: see `shared/auth/removal.ts`.
@@ -26,11 +26,16 @@ import { groupIn } from "../../../shared/auth/group.ts";
 import { brokenUsersRecord, type Htpasswd, htpasswdNames } from "../../../shared/auth/htpasswd.ts";
 import { JOBS_ROBOT } from "../../../shared/auth/jobs-robot.ts";
 import { GROUP_MEMBERS, GROUPS, type GroupMember, identityOf } from "../../../shared/auth/local-group.ts";
-import { type IssuerKey, type OidcRule, rulesIn, storedOidc } from "../../../shared/auth/oidc-rule.ts";
+import {
+  inOrder,
+  type RuleCredential,
+  type RulesInForce,
+  type UnusableRule,
+} from "../../../shared/auth/oidc-in-force.ts";
+import { type IssuerKey, rulesIn, storedOidc } from "../../../shared/auth/oidc-rule.ts";
 import { passwordFileId, passwordFileRecord } from "../../../shared/auth/password-file.ts";
 import { Permissions } from "../../../shared/auth/permissions.ts";
 import { mergeSsoUser, PEOPLE, type Person } from "../../../shared/auth/person.ts";
-import { missingOwnerProblem } from "../../../shared/auth/public-issuers.ts";
 import { sizeProblem, trimToFit } from "../../../shared/auth/publishable-providers.ts";
 import {
   type AccountRemoval,
@@ -43,10 +48,19 @@ import {
 } from "../../../shared/auth/removal.ts";
 import { secretsOf } from "../../../shared/auth/robot-tokens.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
+import {
+  type AppliedSection,
+  appliedSection,
+  SECTIONS,
+  type SectionName,
+  type StoredSection,
+} from "../../../shared/auth/sections.ts";
+import type { SsoInForce } from "../../../shared/auth/sso-section.ts";
 import { type StoredTeamRobot, TEAM_ROBOTS, type TeamRobot, teamRobotIn } from "../../../shared/auth/team-robot.ts";
 import { ADMISSIONS, type Admitted, admittedOps } from "../../../shared/auth/trust-domain.ts";
 import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
+import { publishedSso } from "../../../shared/config/superseded/sso.ts";
 import { type ClusterDocument, type DocumentVersion, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import type { Random } from "../../ports/random.ts";
@@ -65,10 +79,11 @@ import {
   localGroup,
   localGroups,
 } from "./groups.ts";
+import { ParsedSections } from "./parsed-sections.ts";
 import { ReadableKeys } from "./readable-keys.ts";
 
 /** One way to log in as an account. */
-export type Credential = {
+export type Credential = Partial<RuleCredential> & {
   readonly name: string;
   readonly kind: AccountKind;
   /** Derived from the secret, and equal on all nodes. Tokens name this ID, so a new secret revokes them. */
@@ -81,7 +96,6 @@ export type Credential = {
   readonly within?: string | undefined;
   /** Marks a robot token from a node's `jobsTokenFile`. */
   readonly isJobsToken?: true;
-  readonly oidc?: OidcRule;
   /** Marks a login that anybody at the SSO provider could have made. See `Principal.mayObserve`. */
   readonly needsGrant?: boolean;
   /** The groups that a provider reports. An account is in the groups of all its credentials, expired or not. */
@@ -90,8 +104,12 @@ export type Credential = {
 
 export type AccountSnapshot = {
   readonly credentials: readonly Credential[];
-  /** The members' OIDC rules that would admit any customer of a public issuer. They are not among `credentials`. */
-  readonly ignoredRules: readonly OidcRule[];
+  /** The OIDC rules that admit nobody, and deny the tokens that they match. They are not among `credentials`. */
+  readonly unusableRules: readonly UnusableRule[];
+  /** The names of all OIDC rules, usable or not. */
+  readonly ruleNames: ReadonlySet<string>;
+  /** The same object until the section changes. */
+  readonly sso: SsoInForce;
   readonly byName: ReadonlyMap<string, readonly Credential[]>;
   readonly rights: Permissions;
   readonly groups: ReadonlyMap<string, Group>;
@@ -129,6 +147,7 @@ type Views = GroupViews & {
   readonly accounts: DocumentView<StoredAccount>;
   readonly grants: DocumentView<Grant>;
   readonly providers: DocumentView<Providers>;
+  readonly sections: DocumentView<StoredSection>;
   readonly people: DocumentView<Person>;
   readonly retired: DocumentView<object>;
   readonly droppedNames: DocumentView<object>;
@@ -141,6 +160,7 @@ export class AccountDirectory {
   readonly #views: Views;
   readonly #readableKeys: ReadableKeys;
   readonly #issuerKeys = new Map<string, readonly IssuerKey[]>();
+  readonly #sections = new ParsedSections();
   readonly #invalidated = new Listeners();
   #files: AuthFiles = { adminPassword: undefined, htpasswd: [] };
   #jobsToken: Pick<Providers, "jobsToken"> = {};
@@ -166,6 +186,7 @@ export class AccountDirectory {
       groupMembers: await DocumentView.open(deps.metadata, GROUP_MEMBERS),
       grants: await DocumentView.open(deps.metadata, GRANTS),
       providers: await DocumentView.open(deps.metadata, PROVIDERS),
+      sections: await DocumentView.open(deps.metadata, SECTIONS),
       admissions: await DocumentView.open(deps.metadata, ADMISSIONS),
       removals: await DocumentView.open(deps.metadata, REMOVALS),
       people: await DocumentView.open(deps.metadata, PEOPLE),
@@ -221,6 +242,15 @@ export class AccountDirectory {
     return this.#revision;
   }
 
+  /** Returns `undefined` if no section of this kind was ever applied. */
+  section(name: SectionName): AppliedSection | undefined {
+    return this.sectionIn(this.#views.sections.get(name));
+  }
+
+  sectionIn(document: ClusterDocument<StoredSection> | undefined): AppliedSection | undefined {
+    return appliedSection(this.#domainVersions(document));
+  }
+
   /** Returns the providers that this node has to publish; `undefined` if the published ones are up to date. */
   unpublishedProviders(): Providers | undefined {
     const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value ?? { htpasswd: [], oidc: [] };
@@ -231,10 +261,9 @@ export class AccountDirectory {
   /** Returns the IDs of this node's published credentials that are missing from `next`. */
   credentialsDroppedBy(next: Providers): readonly string[] {
     const published = this.#views.providers.get(this.#deps.metadata.self.node)?.value;
-    const kept = new Set(this.#providerCredentials(next).map(({ id }) => id));
-    return published === undefined
-      ? []
-      : this.#providerCredentials(published).flatMap(({ id }) => (kept.has(id) ? [] : id));
+    const idsIn = (providers: Providers): ReadonlySet<string> =>
+      new Set([...this.#providerCredentials(providers), ...this.#nodeRules(providers)].map(({ id }) => id));
+    return published === undefined ? [] : [...idsIn(published).difference(idsIn(next))];
   }
 
   /** Returns the names that this node has published, and that its htpasswd file no longer has. */
@@ -243,7 +272,7 @@ export class AccountDirectory {
     return new Set(published && htpasswdNames(published)).difference(new Set(htpasswdNames(this.#ownProviders())));
   }
 
-  /** Returns the former htpasswd names that nobody has any more, and whose access has yet to be ended. */
+  /** Returns the former names of htpasswd users and OIDC rules that nobody has any more, and whose access has yet to be ended. */
   unlistedNames(): ReadonlySet<string> {
     const { providers, droppedNames } = this.#views;
     const departed: ReadonlySet<string> = formerMembers(this.#deps.membership);
@@ -255,9 +284,9 @@ export class AccountDirectory {
     const [dropped, leftBehind] = [droppedNames.all().filter(hasLiveVersion), namesIn(former)];
     if (dropped.length + leftBehind.length === 0) return new Set();
 
-    const { byName, ignoredRules, rights } = this.current;
+    const { byName, ruleNames, rights } = this.current;
     // `others` includes the nodes that this one does not know as members yet.
-    const taken = [...namesIn(others), ...htpasswdNames(this.#ownProviders()), ...ignoredRules.map(({ name }) => name)];
+    const taken = [...namesIn(others), ...htpasswdNames(this.#ownProviders()), ...ruleNames];
     return new Set([
       ...dropped.map(({ name }) => name),
       ...leftBehind.filter((name) => rights.hasGrants(name) || rights.groupsOf(name).length > 0),
@@ -331,12 +360,11 @@ export class AccountDirectory {
 
   /** Returns the names that can log in by the htpasswd files and OIDC rules of these members. */
   namesProvidedBy(nodes: readonly string[]): ReadonlySet<string> {
-    const credentials = nodes
-      .flatMap((node) => this.#providersOf(node))
-      .flatMap((one) => this.#providerCredentials(one));
-    return new Set(
-      credentials.filter((one) => one.isJobsToken !== true && !this.#isHidden(one)).map(({ name }) => name),
-    );
+    const providers = nodes.flatMap((node) => this.#providersOf(node));
+    const users = providers.flatMap((one) => this.#providerCredentials(one));
+    const rules = this.section("oidc") === undefined ? providers.flatMap((one) => one.oidc) : [];
+    const valid = users.filter((one) => one.isJobsToken !== true && !this.#isHidden(one));
+    return new Set([...valid, ...rules].map(({ name }) => name));
   }
 
   /** Returns the records by which administrators of this trust domain have admitted nodes of another. */
@@ -401,17 +429,25 @@ export class AccountDirectory {
     return this.versionsIn(this.#views.accounts.get(name), this.#views.removals.get(name))[0];
   }
 
-  #providerCredentials({ htpasswd, jobsToken, ...oidc }: Providers): readonly Credential[] {
+  #providerCredentials({ htpasswd, jobsToken }: Providers): readonly Credential[] {
     const tokens = jobsToken === undefined ? [] : [jobsToken];
     return [
       ...tokens.map(
         (hash): Credential => ({ name: JOBS_ROBOT, kind: "robot", id: this.#idOf(hash), hash, isJobsToken: true }),
       ),
       ...htpasswd.map(({ name, hash }): Credential => ({ name, kind: "htpasswd", id: this.#idOf(hash), hash })),
-      ...rulesIn(oidc).map(
-        ({ rule, identity }): Credential => ({ name: rule.name, kind: "oidc", id: this.#idOf(identity), oidc: rule }),
-      ),
     ];
+  }
+
+  #nodeRules(providers: Providers): readonly RuleCredential[] {
+    return [...rulesIn(providers)].map(({ rule, identity }) => ({ id: this.#idOf(identity), oidc: rule }));
+  }
+
+  #rules(localNames: readonly string[]): RulesInForce {
+    const section = this.section("oidc");
+    if (section !== undefined) return this.#sections.oidc(section, localNames);
+    const rules = this.#providers().flatMap((providers) => this.#nodeRules(providers));
+    return inOrder([...new Map(rules.map((rule) => [rule.id, rule])).values()]);
   }
 
   /** A credential that was dropped and comes back gets a new ID, so that its old tokens stay invalid. */
@@ -430,18 +466,31 @@ export class AccountDirectory {
     const published = this.#views.providers.get(this.#deps.metadata.self.node);
     const oidc = storedOidc(this.#deps.config.auth?.oidc ?? [], this.#issuerKeys);
     const broken = brokenUsersRecord(published?.value, isBroken);
-    return { htpasswd, ...broken, ...oidc, ...passwordFileRecord(published, adminFingerprint), ...this.#jobsToken };
+    const superseded = { ...oidc, ...publishedSso(this.#deps.config.auth?.sso) };
+    return {
+      htpasswd,
+      ...broken,
+      ...superseded,
+      ...passwordFileRecord(published, adminFingerprint),
+      ...this.#jobsToken,
+    };
   }
 
   #build(): AccountSnapshot {
     const { grants, keys } = this.#views;
     const admins = [ADMIN, ...(this.#deps.config.auth?.admins ?? [])];
     const listed = [...new Map(this.#credentials().map((one) => [`${one.name} ${one.id}`, one])).values()];
-    const { accepted: others = [], ignored = [] } = Object.groupBy(listed, ({ oidc }) =>
-      oidc === undefined || missingOwnerProblem(oidc) === undefined ? "accepted" : "ignored",
-    );
+    const local = listed.filter(({ kind, isJobsToken }) => (kind === "user" || kind === "robot") && !isJobsToken);
+    const rules = this.#rules(local.map(({ name }) => name));
+    // Permissions go by name, so the Jobs' token would make another account of its name an administrator.
+    const hasNamesake =
+      rules.names.has(JOBS_ROBOT) || listed.some(({ name, kind }) => name === JOBS_ROBOT && kind === "htpasswd");
+    const others = [
+      ...listed.filter(({ isJobsToken }) => !(hasNamesake && isJobsToken)),
+      ...rules.credentials.map((rule): Credential => ({ ...rule, name: rule.oidc.name, kind: "oidc" })),
+    ];
     if (others.some(({ isJobsToken }) => isJobsToken)) admins.push(JOBS_ROBOT);
-    const teamRobots = this.#teamRobots(new Set([...admins, ...listed.map(({ name }) => name)]));
+    const teamRobots = this.#teamRobots(new Set([...admins, ...listed.map(({ name }) => name), ...rules.names]));
     const people = this.#people();
     const credentials = [
       ...others,
@@ -451,16 +500,18 @@ export class AccountDirectory {
     const granted = grants.all().flatMap((document) => this.grantIn(document, teamRobots) ?? []);
     const accountOf = (name: string): StoredAccount | undefined => teamRobots.get(name)?.latest ?? this.#account(name);
     const byName = Map.groupBy(credentials, ({ name }) => name);
-    const local = localGroups(this.#views, accountOf);
+    const ownGroups = localGroups(this.#views, accountOf);
     const keyRecords = this.#domainVersions(keys.get(SIGNING_KEY_NAME)).flatMap(({ value }) => value ?? []);
     let groups: AccountSnapshot["groups"] | undefined;
     return {
       credentials,
-      ignoredRules: ignored.flatMap(({ oidc }) => oidc ?? []),
+      unusableRules: rules.unusable,
+      ruleNames: rules.names,
+      sso: this.#sections.sso(this.section("sso")),
       byName,
-      rights: new Permissions(granted, admins, groupsByMember(local, byName)),
+      rights: new Permissions(granted, admins, groupsByMember(ownGroups, byName)),
       get groups() {
-        groups ??= allGroups(local, { credentials, grants: granted });
+        groups ??= allGroups(ownGroups, { credentials, grants: granted });
         return groups;
       },
       teamRobots,
@@ -479,12 +530,9 @@ export class AccountDirectory {
       if (kind === undefined) continue;
       for (const secret of secretsOf(versions)) yield { ...secret, name, kind, id: hashSecret(secret.hash) };
     }
-    const provided = this.#providers()
+    yield* this.#providers()
       .flatMap((providers) => this.#providerCredentials(providers))
       .filter((one) => !this.#isHidden(one));
-    // Permissions go by name, so the Jobs' token would make another account of its name an administrator.
-    const hasNamesake = provided.some(({ name, isJobsToken }) => name === JOBS_ROBOT && isJobsToken !== true);
-    yield* hasNamesake ? provided.filter(({ isJobsToken }) => isJobsToken !== true) : provided;
     if (accounts.get(ADMIN) !== undefined) return;
     // A node without the password file cannot check the password, but accepts the tokens of a node that did.
     const { adminPassword } = this.#files;
@@ -498,7 +546,7 @@ export class AccountDirectory {
   }
 
   /** Returns the providers of all members, in the same order on every node. Those of an evicted node do not count. */
-  #providers(): readonly Providers[] {
+  providersByNode(): ReadonlyMap<string, Providers> {
     const { membership, metadata } = this.#deps;
     const departed = formerMembers(membership);
     const nodes = new Set([
@@ -508,7 +556,11 @@ export class AccountDirectory {
         .map(({ node }) => node)
         .filter((node) => !departed.has(node)),
     ]);
-    return [...nodes].toSorted().flatMap((node) => this.#providersOf(node));
+    return new Map([...nodes].toSorted().flatMap((node) => [this.#providersOf(node)].flat().map((one) => [node, one])));
+  }
+
+  #providers(): readonly Providers[] {
+    return [...this.providersByNode().values()];
   }
 
   #providersOf(node: string): Providers | readonly [] {

@@ -5,6 +5,7 @@
 
 import { decodeProtectedHeader, errors, type JWTPayload } from "jose";
 import { matchesClaim } from "../../../shared/auth/claim-pattern.ts";
+import type { UnusableRule } from "../../../shared/auth/oidc-in-force.ts";
 import type { OidcRule } from "../../../shared/auth/oidc-rule.ts";
 import { isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { quoted } from "../../../shared/yaml/problem.ts";
@@ -21,6 +22,21 @@ export const MALFORMED: OidcRefusal = { reason: "the token is malformed", distan
 
 export function unknownIssuer({ iss }: JWTPayload): OidcRefusal {
   return { reason: `no rule has the issuer ${quoted(iss)}`, distance: Number.POSITIVE_INFINITY };
+}
+
+/** Returns `undefined` unless the token matches one of these rules, as far as they can be read. */
+export function deniedByUnusable(rules: readonly UnusableRule[], payload: JWTPayload): OidcRefusal | undefined {
+  const rule = rules.find(
+    ({ issuer = payload.iss, audience, claims = {} }) =>
+      issuer === payload.iss &&
+      (audience === undefined || [payload.aud].flat().includes(audience)) &&
+      matchesClaim(claims, payload),
+  );
+  return rule && { reason: `it matches the rule ${quoted(rule.name)}, which is ignored`, distance: VALID_SIGNATURE };
+}
+
+export function deniedByConcurrent({ name }: OidcRule): OidcRefusal {
+  return { reason: `a concurrent version of the rules does not admit it as ${name}`, distance: VALID_SIGNATURE };
 }
 
 /** Returns `undefined` if the audience and the claims match. */

@@ -1,11 +1,21 @@
 /** Verifies OIDC tokens of CI systems. Only configured issuers are contacted, regardless of a token's `iss`. */
 
 import { createLocalJWKSet, decodeJwt, errors, type JWTPayload, type JWTVerifyGetKey, jwtVerify } from "jose";
+import { hasGrantsOf, type RuleCredential } from "../../../shared/auth/oidc-in-force.ts";
 import { type OidcRule, sessionMsOf } from "../../../shared/auth/oidc-rule.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { IssuerKeys } from "../../cluster/accounts/issuer-keys.ts";
-import { expiryRefusal, MALFORMED, mismatchOf, type OidcRefusal, refusalOf, unknownIssuer } from "./oidc-refusal.ts";
+import {
+  deniedByConcurrent,
+  deniedByUnusable,
+  expiryRefusal,
+  MALFORMED,
+  mismatchOf,
+  type OidcRefusal,
+  refusalOf,
+  unknownIssuer,
+} from "./oidc-refusal.ts";
 import type { Login } from "./principal.ts";
 
 /** The tolerance applies only to the `nbf` claim: a login ends exactly at `exp`. */
@@ -21,28 +31,48 @@ export class OidcVerifier {
   }
 
   /**
-   * Logs in by the first rule that matches and whose keys verify the token. Kubernetes clusters often share one issuer
-   * name, and only their keys tell them apart. If a matching rule's keys are unavailable, only rules for the same
-   * account are tried next: a broader rule might grant a more privileged one.
+   * Logs in by the first rule that admits the token, if every concurrent version of the rules agrees.
    * @throws {RegistryError} `UNAVAILABLE` when the issuer's keys cannot be fetched.
    */
   async verify(token: string, credentials: readonly Credential[], nowMs: number): Promise<Login | OidcRefusal> {
     const claims = claimsOf(token);
     if (claims === undefined) return MALFORMED;
+    const first = await this.#firstAdmitting({ token, claims, nowMs }, credentials);
+    if ("reason" in first) return first;
+    const { id, oidc, otherVersions = [], expiresMs } = first;
+    for (const version of otherVersions) {
+      const other = await this.#firstAdmitting({ token, claims, nowMs }, version);
+      if ("reason" in other || !isNoWider(oidc, other.oidc)) return deniedByConcurrent(oidc);
+    }
+    return { name: oidc.name, credentialId: id, expiresMs };
+  }
+
+  /**
+   * Returns the first rule that matches and whose keys verify the token. Kubernetes clusters often share one issuer
+   * name, and only their keys tell them apart. If a matching rule's keys are unavailable, only rules that give no more
+   * than it are tried next.
+   */
+  async #firstAdmitting(
+    { token, claims, nowMs }: { readonly token: string; readonly claims: JWTPayload; readonly nowMs: number },
+    credentials: readonly (Credential | RuleCredential)[],
+  ): Promise<(RuleCredential & { readonly expiresMs: number }) | OidcRefusal> {
     let closest = unknownIssuer(claims);
-    let pinnedAccount: string | undefined;
+    let undecided: OidcRule | undefined;
     let failure: RegistryError | undefined;
-    for (const { name, id, oidc } of credentials) {
-      if (oidc === undefined || oidc.issuer !== claims.iss || name !== (pinnedAccount ?? name)) continue;
+    for (const credential of credentials) {
+      const { oidc, deniedBy = [] } = credential;
+      if (oidc === undefined || oidc.issuer !== claims.iss || !isNoWider(oidc, undecided ?? oidc)) continue;
       const mismatch = mismatchOf(oidc, claims);
-      if (mismatch === undefined && oidc.keys?.length === 0) pinnedAccount = name;
+      const denial = mismatch === undefined ? deniedByUnusable(deniedBy, claims) : undefined;
+      if (denial !== undefined) return denial;
+      if (mismatch === undefined && oidc.keys?.length === 0) undecided = oidc;
       try {
         const result = mismatch ?? (await this.#verifiedExpiryMs(token, oidc, nowMs));
-        if (typeof result === "number") return { name, credentialId: id, expiresMs: result };
-        if (result.distance < closest.distance) closest = { ...result, reason: `${result.reason} (rule ${name})` };
+        if (typeof result === "number") return { ...credential, oidc, expiresMs: result };
+        if (result.distance < closest.distance) closest = { ...result, reason: `${result.reason} (rule ${oidc.name})` };
       } catch (cause) {
         if (!(cause instanceof RegistryError)) throw cause;
-        pinnedAccount = name;
+        undecided = oidc;
         failure ??= cause;
       }
     }
@@ -57,9 +87,9 @@ export class OidcVerifier {
   async isValid(token: string, credentials: readonly Credential[], nowMs: number): Promise<boolean> {
     // Many rules share their keys, and each check of a signature costs time. With one name, no rule excludes another.
     const byKeys = new Map<string, Credential>();
-    for (const { oidc, ...credential } of credentials) {
+    for (const { id, kind, oidc } of credentials) {
       if (oidc === undefined) continue;
-      const anyClaims = { ...credential, name: "", oidc: { ...oidc, claims: {} } };
+      const anyClaims = { id, kind, name: "", oidc: { ...oidc, name: "", claims: {}, grants: [] } };
       byKeys.set(JSON.stringify([oidc.issuer, oidc.audience, oidc.keys]), anyClaims);
     }
     return !("reason" in (await this.verify(token, [...byKeys.values()], nowMs)));
@@ -109,6 +139,10 @@ export function shortestSessionMs(token: string, credentials: readonly Credentia
   return Math.min(
     ...credentials.flatMap(({ oidc }) => (oidc !== undefined && matches(oidc, claims) ? sessionMsOf(oidc) : [])),
   );
+}
+
+function isNoWider(rule: OidcRule, other: OidcRule): boolean {
+  return rule.name === other.name && hasGrantsOf(other, rule);
 }
 
 function claimsOf(token: string): JWTPayload | undefined {

@@ -102,7 +102,7 @@ export async function describeCluster(
   const callerAlerts = [
     ...policyAlerts.failingWriteConcerns(isViewer),
     ...deps.endingExceptions.alerts(caller),
-    ...ignoredRuleAlerts(deps.accounts.directory.current.ignoredRules, isViewer),
+    ...ignoredRuleAlerts(deps.accounts.directory.current.unusableRules, isViewer),
     ...secretAlerts(deps.secrets.list(), isViewer),
     ...syncAlerts(deps.describeSync.rulesIn(members.flatMap(({ report }) => report ?? [])), caller),
   ];

@@ -30,7 +30,7 @@ import { type Diagnostic, formatDiagnostic, type KeyPath, type Problem } from ".
 import type { YamlDocument, YamlResult } from "../../../shared/yaml/read-yaml.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
-import { outdatedMembers } from "../../cluster/membership/outdated-members.ts";
+import { expectMembersUpgraded } from "../../cluster/membership/outdated-members.ts";
 import { expectSeedsAnswered, type MemberSources } from "../../cluster/membership/unanswered-seeds.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
 import { hasScanner } from "../../cluster/scanning/scan-owner.ts";
@@ -187,12 +187,7 @@ export class ApplyPolicy {
 
   #expectReadableByMembers({ document }: Policy): void {
     const keys = addedKeysIn(document, this.#deps.addedKeys);
-    if (keys.length === 0) return;
-    const outdated = outdatedMembers(this.#deps);
-    if (outdated.length === 0) return;
-    const message = `cannot apply a policy with ${keys.join(", ")}: ${outdated.join(", ")} cannot read that yet`;
-    const hint = "upgrade or evict these members, or leave that out; meridian members lists the versions";
-    throw new RegistryError("UNSUPPORTED", { outdated, hint }, { status: 409, message });
+    if (keys.length > 0) expectMembersUpgraded(this.#deps, `cannot apply a policy with ${keys.join(", ")}`, "that");
   }
 
   /** Rules that are in force can be edited, because `unscanned: allow` is the way out after the last scanner is lost. */

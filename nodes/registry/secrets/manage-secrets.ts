@@ -6,7 +6,7 @@ import { hasLiveVersion } from "../../../shared/crdt/document.ts";
 import { formatSize } from "../../../shared/format.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
-import { outdatedMembers } from "../../cluster/membership/outdated-members.ts";
+import { expectMembersUpgraded } from "../../cluster/membership/outdated-members.ts";
 import { awaitReplication, type SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
 import { encryptSecret } from "../../cluster/secrets/encryption.ts";
 import type { KeyRing } from "../../cluster/secrets/key-ring.ts";
@@ -39,7 +39,7 @@ export class ManageSecrets {
     const { metadata, keyRing, secrets, accounts, random } = this.#deps;
     expectName(name);
     expectValue(value);
-    this.#expectMembersUpgraded();
+    expectMembersUpgraded(this.#deps, "cannot set a secret", "secrets");
 
     const { id: clusterKey, key } = keyRing.create();
     try {
@@ -79,14 +79,6 @@ export class ManageSecrets {
       await accounts.auditLog.appendDelete(transaction, { action: "secret.remove", subject: name });
       await transaction.deleteDocument(SECRETS, name);
     });
-  }
-
-  #expectMembersUpgraded(): void {
-    const outdated = outdatedMembers(this.#deps);
-    if (outdated.length === 0) return;
-    const message = `cannot set a secret: ${outdated.join(", ")} cannot read secrets yet`;
-    const hint = "upgrade or evict these members; meridian members lists the versions";
-    throw new RegistryError("UNSUPPORTED", { outdated, hint }, { status: 409, message });
   }
 }
 

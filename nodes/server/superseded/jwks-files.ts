@@ -1,10 +1,10 @@
 import { readFile } from "node:fs/promises";
-import { parseJwks } from "../../shared/auth/jwks.ts";
-import type { IssuerKey } from "../../shared/auth/oidc-rule.ts";
-import type { NodeConfig } from "../../shared/config/sections.ts";
-import { messageOf } from "../../shared/oci/errors.ts";
-import type { Node } from "../node.ts";
-import { StartError } from "./start-error.ts";
+import { parseJwks } from "../../../shared/auth/jwks.ts";
+import type { IssuerKey } from "../../../shared/auth/oidc-rule.ts";
+import type { NodeConfig } from "../../../shared/config/sections.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import type { Node } from "../../node.ts";
+import { StartError } from "../start-error.ts";
 
 const RELOAD_MS = 2_000;
 

@@ -1,7 +1,13 @@
-import { Type } from "typebox";
-import { isSecureUrl } from "../../auth/secure-url.ts";
-import { parseDuration } from "../../units.ts";
-import { checkedString, closedObject } from "../../yaml/fields.ts";
+/** The `sso` section of an access file: how people log in by single sign-on. */
+import { type Static, Type } from "typebox";
+import type { ClusterDocument } from "../crdt/document.ts";
+import type { SecretUse } from "../policy/secret-uses.ts";
+import { parseDuration } from "../units.ts";
+import { checkValue } from "../yaml/check-value.ts";
+import { checkedString, closedObject } from "../yaml/fields.ts";
+import { secretNameField } from "./secret-name.ts";
+import type { AppliedSection, StoredSection } from "./sections.ts";
+import { isSecureUrl } from "./secure-url.ts";
 
 export const SSO_DEFAULTS = { groupsClaim: "groups", session: "8h" } as const;
 const SESSION_MS = { min: 60_000, max: 30 * 86_400_000 } as const;
@@ -29,16 +35,13 @@ const REQUIRED_VALUE = Type.Refine(
   () => "must be a string, true, false or a list of those, and not empty; put numbers in quotes",
 );
 
-export const SSO = closedObject({
+export const SSO_SECTION = closedObject({
   issuer: checkedString(isSecureUrl, "an https URL", {
-    description: "Turns accounts on. The OpenID Connect provider at which people log in.",
+    description: "The OpenID Connect provider at which people log in.",
   }),
   clientId: Type.String({ minLength: 1, description: "The client that is registered there." }),
-  clientSecretFile: Type.Optional(
-    Type.String({
-      minLength: 1,
-      description: "File with the client's secret; read at the start. A public client has none.",
-    }),
+  clientSecret: Type.Optional(
+    secretNameField("The name of the secret that holds the client's. A public client has none."),
   ),
   groupsClaim: Type.Optional(
     Type.String({
@@ -74,3 +77,28 @@ export const SSO = closedObject({
     }),
   ),
 });
+export type SsoSection = Static<typeof SSO_SECTION>;
+
+export type SsoInForce =
+  /** No section was ever applied, so each node goes by its own `auth.sso`. */
+  | { readonly kind: "nodes" }
+  /** The section, or one of its concurrent versions, is emptied or cannot be read. */
+  | { readonly kind: "off" }
+  /** A person must be admitted by every version. The first is the latest, and there is at least one. */
+  | { readonly kind: "on"; readonly versions: readonly SsoSection[] };
+
+export function ssoInForce(section: AppliedSection | undefined): SsoInForce {
+  if (section === undefined) return { kind: "nodes" };
+  const versions = section.versions.map(({ content }) => ssoSectionIn(content));
+  return versions.every((version) => version !== undefined) ? { kind: "on", versions } : { kind: "off" };
+}
+
+export function ssoSectionIn(content: unknown): SsoSection | undefined {
+  const checked = checkValue(SSO_SECTION, content);
+  return checked.kind === "valid" ? checked.value : undefined;
+}
+
+export function ssoSecretUses(document: ClusterDocument<StoredSection> | undefined): readonly SecretUse[] {
+  const names = (document?.versions ?? []).flatMap(({ value }) => ssoSectionIn(value?.content)?.clientSecret ?? []);
+  return [...new Set(names)].map((secret) => ({ secret, by: "single sign-on" }));
+}

@@ -1,0 +1,183 @@
+/** Reads and replaces the `oidc` and `sso` sections: see `shared/auth/sections.ts`. */
+import { isDeepStrictEqual } from "node:util";
+import type { SectionsJson, SetOidcJson, SetSsoJson } from "../../../shared/api/access-sections.ts";
+import { ADMIN } from "../../../shared/auth/account.ts";
+import { JOBS_ROBOT } from "../../../shared/auth/jobs-robot.ts";
+import { credentialIdsOf, fingerprintOf } from "../../../shared/auth/oidc-in-force.ts";
+import { rulesIn } from "../../../shared/auth/oidc-rule.ts";
+import {
+  OIDC_SECTION_RULE,
+  type OidcSectionRule,
+  oidcProblems,
+  withPublicKeys,
+} from "../../../shared/auth/oidc-section.ts";
+import { DROPPED_NAMES } from "../../../shared/auth/removal.ts";
+import { type AppliedSection, SECTIONS, type SectionName } from "../../../shared/auth/sections.ts";
+import { ssoSectionIn } from "../../../shared/auth/sso-section.ts";
+import { droppedRules, droppedSso } from "../../../shared/config/superseded/dropped.ts";
+import { sectionRuleOf } from "../../../shared/config/superseded/oidc.ts";
+import { defined } from "../../../shared/defined.ts";
+import { isJsonArray } from "../../../shared/encoding/json.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { checkValue } from "../../../shared/yaml/check-value.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
+import { expectMembersUpgraded } from "../../cluster/membership/outdated-members.ts";
+import type { SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
+import type { Secrets } from "../../cluster/secrets/secrets.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
+import { conflict } from "./refusals.ts";
+
+type Deps = SyncBarrierDeps & {
+  readonly metadata: Metadata;
+  readonly accounts: Accounts;
+  readonly secrets: Pick<Secrets, "list">;
+};
+
+export class AccessSections {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** Leaves out the rules that this node cannot read. An alert reports them. @throws {RegistryError} */
+  list(): SectionsJson {
+    const { accounts } = this.#deps;
+    accounts.expectReady();
+    const { directory } = accounts;
+    const [oidc, sso] = [directory.section("oidc"), directory.section("sso")];
+    const members = [...directory.providersByNode()];
+    const rules = members.flatMap(([node, providers]) => [...rulesIn(providers)].map(({ rule }) => ({ node, rule })));
+    const signOns = members.flatMap(([node, providers]) => {
+      const settings = ssoSectionIn(providers.sso);
+      return settings === undefined ? [] : { node, settings };
+    });
+    return {
+      oidc: {
+        ...originOf(oidc),
+        versions: distinctContents(oidc).map(readableRules),
+        ofNodes: withNodes(oidc === undefined ? rules : [], ({ rule }) => fingerprintOf(rule)).map(
+          ({ rule, nodes }) => ({ rule: sectionRuleOf(rule), nodes }),
+        ),
+      },
+      sso: {
+        ...originOf(sso),
+        versions: distinctContents(sso).map((content) => defined({ settings: ssoSectionIn(content) })),
+        ofNodes: withNodes(sso === undefined ? signOns : [], ({ settings }) => JSON.stringify(settings)).map(
+          ({ settings, nodes }) => ({ settings, nodes }),
+        ),
+      },
+    };
+  }
+
+  /** Durable when it resolves. @throws {RegistryError} */
+  async setOidc(actor: string, { basedOn, file, force, rules: written }: SetOidcJson): Promise<void> {
+    const { metadata, accounts } = this.#deps;
+    const [problem] = oidcProblems(written);
+    if (problem !== undefined) {
+      const message = `${problem.path.join(".")} ${problem.message}`;
+      throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
+    }
+    const rules = withPublicKeys(written);
+    const names = new Set(rules.map(({ name }) => name));
+    await metadata.transact(actor, async (transaction) => {
+      await this.#expectApplicable(transaction, "oidc", basedOn);
+      if (force !== true) expectNothingDropped("oidc", droppedRules(this.list().oidc, rules));
+      const { credentials, ruleNames } = accounts.directory.current;
+      const inForce = credentials.flatMap(({ id, oidc }) => (oidc === undefined ? [] : { id, oidc }));
+      const ids = credentialIdsOf(rules, inForce, basedOn);
+      const sharedNames = this.#sharedNames(names);
+      await transaction.putDocument(SECTIONS, "oidc", { ...defined({ file }), content: rules, ids, sharedNames });
+      for (const name of ruleNames.difference(names)) await transaction.putDocument(DROPPED_NAMES, name, {});
+      const detail = `rules: ${rules.length}${changedNames("added", names, ruleNames)}${changedNames("removed", ruleNames, names)}`;
+      await accounts.auditLog.append(transaction, { action: "access.oidc", subject: file ?? "oidc", detail });
+    });
+  }
+
+  /** Durable when it resolves. @throws {RegistryError} */
+  async setSso(actor: string, { basedOn, file, force, settings }: SetSsoJson): Promise<void> {
+    const { metadata, accounts, secrets } = this.#deps;
+    await metadata.transact(actor, async (transaction) => {
+      await this.#expectApplicable(transaction, "sso", basedOn);
+      if (force !== true) expectNothingDropped("sso", droppedSso(this.list().sso, settings));
+      const secret = settings?.clientSecret;
+      // The name is not quoted, because it may be the value.
+      if (secret !== undefined && !secrets.list().some(({ name, isReadable }) => name === secret && isReadable)) {
+        throw conflict(
+          "sso.clientSecret names no secret, so nobody could log in",
+          "first run meridian secret set NAME",
+        );
+      }
+      await transaction.putDocument(SECTIONS, "sso", defined({ file, content: settings }));
+      const detail =
+        settings === undefined ? "off" : `${settings.issuer}, require: ${JSON.stringify(settings.require ?? {})}`;
+      await accounts.auditLog.append(transaction, { action: "access.sso", subject: file ?? "sso", detail });
+    });
+  }
+
+  async #expectApplicable(transaction: Transaction, name: SectionName, basedOn: string): Promise<void> {
+    const { accounts } = this.#deps;
+    accounts.expectReady();
+    expectMembersUpgraded(this.#deps, `cannot apply the ${name} section`, "it");
+    // The transaction also sees the earlier writes of its batch, which the directory does not have yet.
+    const stored = accounts.directory.sectionIn(await transaction.document(SECTIONS, name));
+    if ([stored, accounts.directory.section(name)].every((section) => (section?.revision ?? "") === basedOn)) return;
+    throw conflict(`the ${name} section has changed since this change was planned`, "plan and apply the file again");
+  }
+
+  /**
+   * Permissions go by name, so a rule would get those of any other account of its name. Only a rule that is in force
+   * may go on sharing one. @throws {RegistryError}
+   */
+  #sharedNames(names: ReadonlySet<string>): string[] {
+    const { byName } = this.#deps.accounts.directory.current;
+    return [...names].filter((name) => {
+      const credentials = byName.get(name) ?? [];
+      const isTaken = name === ADMIN || name === JOBS_ROBOT || credentials.some(({ kind }) => kind !== "oidc");
+      if (!isTaken || credentials.some(({ kind }) => kind === "oidc")) return isTaken;
+      throw conflict(`an OIDC rule cannot have the name ${name}, which is another account's`, "choose another name");
+    });
+  }
+}
+
+function originOf(section: AppliedSection | undefined): { revision: string; file?: string } {
+  return { revision: section?.revision ?? "", ...defined({ file: section?.versions[0]?.file }) };
+}
+
+/** Both sides of a partition may have applied the same file. */
+export function distinctContents(section: AppliedSection | undefined): readonly unknown[] {
+  const all = section?.versions.map(({ content }) => content) ?? [];
+  return all.filter((content, at) => all.findIndex((other) => isDeepStrictEqual(other, content)) === at);
+}
+
+function readableRules(content: unknown): OidcSectionRule[] {
+  return (isJsonArray(content) ? content : []).flatMap((raw) => {
+    const checked = checkValue(OIDC_SECTION_RULE, raw);
+    return checked.kind === "valid" ? checked.value : [];
+  });
+}
+
+/** Returns one of the items for each key, with the nodes that have it. */
+function withNodes<Item extends { readonly node: string }>(
+  items: readonly Item[],
+  keyOf: (item: Item) => string,
+): (Item & { nodes: string[] })[] {
+  const groups = new Map<string, Item & { nodes: string[] }>();
+  for (const item of items) {
+    const { nodes } = groups.getOrInsert(keyOf(item), { ...item, nodes: [] });
+    if (!nodes.includes(item.node)) nodes.push(item.node);
+  }
+  return [...groups.values()];
+}
+
+function expectNothingDropped(name: SectionName, dropped: readonly string[]): void {
+  if (dropped.length === 0) return;
+  const message = `the first ${name} section would drop ${dropped.join("; ")}`;
+  throw conflict(message, "meridian config migrate prints the nodes' keys as sections; --force drops them");
+}
+
+function changedNames(verb: string, names: ReadonlySet<string>, others: ReadonlySet<string>): string {
+  const changed = [...names.difference(others)];
+  return changed.length === 0 ? "" : `; ${verb}: ${changed.join(", ")}`;
+}
