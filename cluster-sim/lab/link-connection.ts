@@ -1,10 +1,10 @@
 /** One connection through the simulated network: a socket at each end, and a {@link Pipe} each way. */
 import { once } from "node:events";
 import type { Socket } from "node:net";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import type { LinkDirection } from "./link-direction.ts";
 import { Pipe } from "./pipe.ts";
+import { sleepUntil } from "./sleep-until.ts";
 
 export type LinkDirections = {
   /** Bytes from the dialler to the target. */
@@ -79,7 +79,7 @@ export class LinkConnection {
     const { upstream, downstream } = this.#directions;
     const { signal } = this.#over;
     await upstream.whole(signal);
-    await sleep(upstream.travelMs() + downstream.travelMs(), undefined, { signal });
+    await sleepUntil(performance.now() + upstream.travelMs() + downstream.travelMs(), signal);
     await upstream.whole(signal);
     await downstream.whole(signal);
   }

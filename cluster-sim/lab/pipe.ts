@@ -8,10 +8,10 @@
  */
 import { once } from "node:events";
 import type { Socket } from "node:net";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { invariant, unreachable } from "../../shared/invariant.ts";
 import type { LinkDirection } from "./link-direction.ts";
+import { sleepUntil } from "./sleep-until.ts";
 
 /** About what TCP sends in a round trip with Linux's usual buffers. The kernel sees only loopback here, and sets no limit. */
 const WINDOW_BYTES = 3 * 1024 * 1024;
@@ -71,8 +71,7 @@ export class Pipe {
     const firstDueAtMs = performance.now() + this.#direction.travelMs();
     while (true) {
       const next = await this.#next();
-      const waitMs = Math.max(firstDueAtMs, next.dueAtMs) - performance.now();
-      if (waitMs > 0) await sleep(waitMs, undefined, { signal: this.#signal });
+      await sleepUntil(Math.max(firstDueAtMs, next.dueAtMs), this.#signal);
       await this.#direction.whole(this.#signal);
       switch (next.kind) {
         case "bytes":

@@ -149,7 +149,7 @@ test("latency applies once per direction, and can be changed while connections a
 
   up.poison({ latency: { latencyMs: 60, jitterMs: 0 } });
   down.poison({ latency: { latencyMs: 30, jitterMs: 0 } });
-  expect(await roundTrip(socket, "slow")).toBeGreaterThanOrEqual(88);
+  expect(await roundTrip(socket, "slow")).toBeGreaterThanOrEqual(90);
 
   up.heal();
   down.heal();
@@ -165,7 +165,7 @@ test("connecting takes a round trip, as a handshake does", async () => {
   const startMs = performance.now();
   await roundTrip(await dial(proxy), "hello");
 
-  expect(performance.now() - startMs).toBeGreaterThanOrEqual(195);
+  expect(performance.now() - startMs).toBeGreaterThanOrEqual(200);
 });
 
 test("jitter does not change the order of bytes", async () => {
