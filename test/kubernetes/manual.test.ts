@@ -7,6 +7,7 @@ import { beforeAll, expect, test } from "vitest";
 
 import { run } from "../support/deploy/programs.ts";
 import { LAST_RELEASE, unpackRelease } from "../support/deploy/release.ts";
+import { startScriptedServer } from "../support/servers/scripted-server.ts";
 import { ServiceClient } from "./service-client.ts";
 import { layerOf, Traffic } from "./traffic.ts";
 import { WalkThrough } from "./walk-through.ts";
@@ -14,6 +15,8 @@ import { WalkThrough } from "./walk-through.ts";
 const IMAGE = "localhost/meridian";
 /** Longer than the pause before a pod is stopped and a node's default grace together. */
 const UPLOAD_SECONDS = 30;
+/** Where pods reach this process. */
+const MACHINE = "10.42.0.1";
 const REFERENCE = { page: await readFile("docs/reference/kubernetes.md", "utf8") };
 const SOON = { timeout: 120_000, interval: 1_000 };
 
@@ -261,6 +264,20 @@ test("a backup outlasts its release, and restores the images, policy and account
   // The Secrets of us and ap still have it.
   await expectRefused(`chart-jobs:${firstToken}`);
   await backUp("meridian-backup", "--context eu");
+});
+
+test("Jobs set OIDC rules, single sign-on, a webhook and their secrets for all regions, and no node restarts", async () => {
+  await using chat = await startScriptedServer(() => ({}), MACHINE);
+  const before = await containers();
+  await manual.type(`echo 'a secret' >sso-client; echo http://${chat.host}/hook >chat-url`);
+
+  await manual.follow("OIDC, single sign-on and webhooks", REFERENCE);
+
+  const atAp = async (line: string) => await manual.type(`meridian ${line} --server https://ap.registry.example.com`);
+  await expect.poll(async () => await atAp("access export"), SOON).toMatch(/ci\/\{repository\}.*id\.example\.com/s);
+  await expect.poll(async () => await atAp("secret list"), SOON).toMatch(/^chat-url +ok .*^sso-client +ok /ms);
+  expect(chat.received.map(({ url }) => url.pathname)).toContain("/hook");
+  expect(await containers()).toEqual(before);
 });
 
 test("without Helm's releases, a policy is changed and changed back, by Jobs with a login of their own", async () => {

@@ -36,20 +36,6 @@ auth:
   adminPasswordSecret: ""
   # Secret with the key `htpasswd`.
   htpasswdSecret: ""
-  # Single sign-on: see docs/reference/sso.md.
-  sso:
-    issuer: ""
-    clientId: ""
-    # Secret with the key `clientSecret`. A public client has none.
-    clientSecretSecret: ""
-    groupsClaim: groups
-    # Claims that a person must have to log in, such as { hd: example.com, groups: [engineering] }.
-    require: {}
-    session: 8h
-    # By default those of profile, email and groups that the provider allows.
-    scopes: []
-    # Addresses at which people open the console. By default sharedUrl and the region's own URL.
-    consoleUrls: []
 
 tls:
   # Secret of type kubernetes.io/tls, with which the nodes serve HTTPS. It must name the region's host and the shared one.
@@ -166,12 +152,16 @@ follow:
   # Glob on repository names. By default all that the credentials may pull.
   match: ""
 
-# Further keys of the nodes' configuration, such as gc, webhooks or auth.oidc. They override what the chart sets.
+# Further keys of the nodes' configuration, such as gc or limits. They override what the chart sets.
 config: {}
 
-# The cluster's policy and its access file. A Job applies each of them, unless it is empty. Set them in one release only.
+# The cluster's policy, with its webhooks, and its access file, with OIDC rules and single sign-on. A Job applies each of
+# them, unless it is empty. Set them in one release only.
 policy: {}
 access: {}
+# The secrets that those two name, each with the Secret and the key that hold its value. A Job sets each of them.
+# For example: { sso-client: { name: registry-sso, key: clientSecret } }
+secrets: {}
 
 # A CronJob that saves every image of the cluster to a claim. Uninstalling keeps that claim.
 backup:
@@ -190,7 +180,7 @@ backup:
   # `latest`, or a snapshot's name: stops the region, and restores that snapshot to a new volume for its first node.
   restore: ""
 
-# For the Jobs of policy, access and backup.
+# For the Jobs of policy, access, secrets and backup.
 jobs:
   # Secret with the `username` and `password` of a cluster administrator. By default the robot chart-jobs, whose
   # token is `jobs-token` in clusterSecret, or else in auth.adminPasswordSecret.

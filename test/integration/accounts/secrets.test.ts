@@ -92,6 +92,15 @@ test.for([
   expect([exitCode, err.includes(MARK), err]).toEqual([2, false, expect.stringContaining(problem)]);
 });
 
+test("secret set --file reads that file in place of the input, and names what is wrong with it", async () => {
+  const setFrom = async (file: string) => await meridian(`secret set filed --file ${file}`);
+
+  expect(await setFrom(join(folder, "none"))).toMatchObject({ exitCode: 2, err: expect.stringContaining("no such") });
+  expect(await setFrom("/dev/zero")).toMatchObject({ exitCode: 2, err: expect.stringContaining("at most 64") });
+  expect(await setFrom(join(folder, "password"))).toMatchObject({ exitCode: 0 });
+  await succeeds("secret rm filed");
+});
+
 test("the API takes 64 KiB, however JSON writes them, and only from a cluster administrator", async () => {
   const put = async (value: string, client = admin) => (await client.api("PUT", "secrets/large", { value })).status;
   const viewer = await node.robot("viewer", "view **", "admin team/**");

@@ -41,6 +41,23 @@ describe("the chart's Jobs", needs("helm"), () => {
     expect(rendered).toHaveProperty(`1.${POD}.containers.0.args.4`, option);
   });
 
+  test("set each secret from one key of a Secret, and again when that is another key", async () => {
+    const secrets = { "chat-url": { name: "chat", key: "url" }, "sso-client": { name: "sso", key: "first" } };
+    const rotated = { ...secrets, "sso-client": { name: "sso", key: "second" } };
+
+    const [, job] = ofKind(await render({ secrets }), "Job");
+    const [before, after] = [await jobNames({ secrets }), await jobNames({ secrets: rotated })];
+
+    const args = ["secret", "set", "sso-client", "--file", "/etc/meridian/apply/value"];
+    expect(job).toHaveProperty(`${POD}.containers.0.args`, args);
+    expect(job).toHaveProperty(`${POD}.volumes.1.secret`, {
+      secretName: "sso",
+      items: [{ key: "first", path: "value" }],
+    });
+    expect(after.map((name) => before.includes(name))).toEqual([true, false]);
+    await expect(render({ secrets: { "sso-client": { name: "sso" } } })).rejects.toThrow("key");
+  });
+
   test("keep the name that the access file has", async () => {
     const named = { name: "platform", ...access };
 

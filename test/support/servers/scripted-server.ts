@@ -28,8 +28,11 @@ export type ScriptedServer = AsyncDisposable & {
   readonly received: readonly Received[];
 };
 
-/** Starts an HTTP server on loopback that records each request, and responds as `script` says. */
-export async function startScriptedServer(script: (request: Received) => Scripted): Promise<ScriptedServer> {
+/** Starts an HTTP server, by default on loopback, that records each request, and responds as `script` says. */
+export async function startScriptedServer(
+  script: (request: Received) => Scripted,
+  host = "127.0.0.1",
+): Promise<ScriptedServer> {
   const received: Received[] = [];
   const server = createServer((incoming, response) => {
     const respond = async (bytes: Buffer): Promise<void> => {
@@ -48,11 +51,11 @@ export async function startScriptedServer(script: (request: Received) => Scripte
     };
     buffer(incoming).then(respond, () => response.destroy());
   });
-  await once(server.listen(0, "127.0.0.1"), "listening");
+  await once(server.listen(0, host), "listening");
   const address = server.address();
   if (address === null || typeof address === "string") throw new Error("a server on a port has one");
   return {
-    host: `127.0.0.1:${address.port}`,
+    host: `${host}:${address.port}`,
     server,
     received,
     [Symbol.asyncDispose]: async () => {

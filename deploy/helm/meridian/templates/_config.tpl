@@ -78,11 +78,8 @@ peers:
     certFile: /etc/meridian/peers/{{ .node.name }}.crt
     keyFile: /etc/meridian/peers/{{ .node.name }}.key
 {{- end }}
-{{- $sso := $values.auth.sso | default dict }}
-{{- if and (or $sso.issuer $sso.clientId $sso.clientSecretSecret) (not (and $sso.issuer $sso.clientId)) }}
-  {{- fail "auth.sso needs issuer and clientId" }}
-{{- end }}
-{{- if or $values.clusterSecret $values.auth.adminPasswordSecret $values.auth.htpasswdSecret $sso.issuer }}
+{{- $sso := include "meridian.supersededSso" $values }}
+{{- if or $values.clusterSecret $values.auth.adminPasswordSecret $values.auth.htpasswdSecret $sso }}
 auth:
   {{- if $values.auth.adminPasswordSecret }}
   adminPasswordFile: /etc/meridian/admin/password
@@ -92,17 +89,7 @@ auth:
   {{- if $values.auth.htpasswdSecret }}
   htpasswdFile: /etc/meridian/htpasswd/htpasswd
   {{- end }}
-  {{- if $sso.issuer }}
-  sso:
-    {{- if $sso.clientSecretSecret }}
-    clientSecretFile: /etc/meridian/sso/clientSecret
-    {{- end }}
-    {{- range $key, $value := omit $sso "clientSecretSecret" }}
-    {{- if $value }}
-    {{ $key }}: {{ toJson $value }}
-    {{- end }}
-    {{- end }}
-  {{- end }}
+  {{- $sso | indent 2 }}
 {{- end }}
 {{- if ($values.upstreams).authSecret }}
 upstreamAuthFile: /etc/meridian/upstreams/.dockerconfigjson

@@ -28,6 +28,16 @@ spec:
   {{- toYaml .spec | nindent 2 }}
 {{- end }}
 
+{{/* A Job that logs in and runs `args`, with `volume` at /etc/meridian/apply. Also takes `root`, `task` and `input`. */}}
+{{- define "meridian.applyJob" }}
+{{- $pod := dict "root" .root "task" .task "args" .args "isClient" true "restartPolicy" "OnFailure" }}
+{{- $_ := set $pod "volumes" (list (set .volume "name" "file")) }}
+{{- $_ := set $pod "mounts" (list (dict "name" "file" "mountPath" "/etc/meridian/apply" "readOnly" true)) }}
+{{- /* About a day, with five minutes between tries: the region may be waiting for others to be installed. */}}
+{{- $spec := dict "backoffLimit" 300 "template" (include "meridian.jobPod" $pod | fromYaml) }}
+{{- include "meridian.job" (dict "root" .root "task" .task "spec" $spec "input" .input) }}
+{{- end }}
+
 {{/*
 The template of a Job's pod. Takes `root`, `task`, `args`, and optionally `command`, `restartPolicy`, `volumes` and
 `mounts`. With `isClient` it logs in to the region, and with `isNode` it has the nodes' access to their bucket.

@@ -40,11 +40,14 @@ data:
 {{- if and (eq $task "access") $jobs.newAccess }}
   {{- $args = append $args "--new" }}
 {{- end }}
-{{- $pod := dict "root" $ "task" $task "args" $args "isClient" true "restartPolicy" "OnFailure" }}
-{{- $_ := set $pod "volumes" (list (dict "name" "file" "configMap" (dict "name" $configMap))) }}
-{{- $_ := set $pod "mounts" (list (dict "name" "file" "mountPath" "/etc/meridian/apply" "readOnly" true)) }}
-{{- /* About a day, with five minutes between tries: the region may be waiting for others to be installed. */}}
-{{- $spec := dict "backoffLimit" 300 "template" (include "meridian.jobPod" $pod | fromYaml) }}
-{{- include "meridian.job" (dict "root" $ "task" $task "spec" $spec "input" $file) }}
+{{- $volume := dict "configMap" (dict "name" $configMap) }}
+{{- include "meridian.applyJob" (dict "root" $ "task" $task "args" $args "volume" $volume "input" $file) }}
+{{- end }}
+{{- end }}
+{{- if not (.Values.backup).restore }}
+{{- range $name, $source := .Values.secrets }}
+{{- $args := list "secret" "set" $name "--file" "/etc/meridian/apply/value" }}
+{{- $volume := dict "secret" (dict "secretName" $source.name "items" (list (dict "key" $source.key "path" "value"))) }}
+{{- include "meridian.applyJob" (dict "root" $ "task" "secret" "args" $args "volume" $volume) }}
 {{- end }}
 {{- end }}

@@ -1,11 +1,12 @@
+import { open } from "node:fs/promises";
 import { SECRETS_API } from "../../../../shared/api/secrets.ts";
 import { isSecretName, SECRET_BYTES_MAX, SECRET_NAME_RULE } from "../../../../shared/auth/secret-name.ts";
 import { formatSize } from "../../../../shared/format.ts";
-import { decodeSecret, NOT_TEXT } from "../../../platform/files/secret-file.ts";
+import { decodeSecret, NOT_TEXT, whyUnreadable } from "../../../platform/files/secret-file.ts";
 import { printChange } from "../../access/print-change.ts";
 import type { CliCommand, ConfirmOptions, ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
-import { type CliError, usageError } from "../../terminal/cli-error.ts";
+import { CliError, usageError } from "../../terminal/cli-error.ts";
 import { askLine, confirm, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable } from "../../terminal/table.ts";
@@ -19,12 +20,12 @@ export function define(program: CliCommand, session: Session): void {
     .command("secret")
     .description("Manage the secrets that the policy names. Every member gets them, and nothing shows their values.");
 
-  apiCommand(parent, "set <name>", "Set a secret to the text on standard input, without its last line ends.").action(
-    async (name: string, options: ServerOptions) => {
-      const input = { params: paramsOf(name), json: { value: await readValue(session) } };
+  apiCommand(parent, "set <name>", "Set a secret to the text on standard input, without its last line ends.")
+    .option("--file <path>", "read the text from this file instead")
+    .action(async (name: string, options: ServerOptions & { readonly file?: string }) => {
+      const input = { params: paramsOf(name), json: { value: await readValue(session, options.file) } };
       await printChange(session, options, [SECRETS_API.set, input], () => `set the secret ${name}\n`);
-    },
-  );
+    });
 
   apiCommand(parent, "list", "List the secrets, who set each, and what uses it.").action(
     async (options: ServerOptions) => {
@@ -64,17 +65,28 @@ function paramsOf(name: string): { readonly secret: string } {
   throw usageError(`give ${SECRET_NAME_RULE}`, "the value comes from standard input");
 }
 
-async function readValue(session: Session): Promise<string> {
-  const value = isInteractive(session)
-    ? await askLine(session, "Value: ", { isSecret: true })
-    : decodeSecret(await readInput(session));
+async function readValue(session: Session, file: string | undefined): Promise<string> {
+  const value =
+    file === undefined && isInteractive(session)
+      ? await askLine(session, "Value: ", { isSecret: true })
+      : decodeSecret(await (file === undefined ? readInput(session.input) : readValueFile(file)));
   if (value === undefined) throw usageError(`the value ${NOT_TEXT}`, "encode a binary key first, as with base64");
   if (value === "") throw usageError("no value was given", "pipe it into the command");
   if (Buffer.byteLength(value) > SECRET_BYTES_MAX) throw tooLarge();
   return value;
 }
 
-async function readInput({ input }: Session): Promise<Buffer> {
+async function readValueFile(file: string): Promise<Buffer> {
+  try {
+    await using handle = await open(file);
+    return await readInput(handle.createReadStream({ autoClose: false }));
+  } catch (cause) {
+    if (cause instanceof CliError) throw cause;
+    throw usageError(`cannot read the file of --file: ${whyUnreadable(cause)}`, "check its path and permissions");
+  }
+}
+
+async function readInput(input: Session["input"]): Promise<Buffer> {
   let bytes = Buffer.of();
   for await (const chunk of input) {
     bytes = Buffer.concat([bytes, Buffer.from(chunk)]);
