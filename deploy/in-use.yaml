@@ -78,7 +78,7 @@ spec:
               projected:
                 sources:
                   - serviceAccountToken:
-                      audience: registry.example.com # change: the audience of the rule in auth.oidc
+                      audience: registry.example.com # change: the audience of the OIDC rule in the access file
                       path: token
                       expirationSeconds: 600
                   - configMap: { name: registry-ca, optional: true }

@@ -32,6 +32,7 @@ const INSPECTING = { isInspecting: true, isManifestOnly: true, askUpstream: "nev
 
 export const PULLER: Caller = {
   name: "edge",
+  identity: "edge",
   mayObserve: () => true,
   isClusterAdmin: () => false,
   hasAdminAccount: () => false,

@@ -2,7 +2,7 @@
 import { type Static, Type } from "typebox";
 import { defineEndpoints } from "./endpoint.ts";
 
-import { count, oneOf, optionalList, optionalText, text } from "./fields.ts";
+import { count, oneOf, optionalList, optionalText, TOKEN_SUBJECT, text } from "./fields.ts";
 import { ScanGapsSchema, SeverityCountsSchema } from "./scans.ts";
 
 export const EVENT_TYPES = [
@@ -22,6 +22,7 @@ const EventDataSchema = Type.Object({
   node: text("The node where it happened."),
   region: text("That node's region."),
   actor: optionalText("Who made the change."),
+  tokenSubject: TOKEN_SUBJECT,
   repository: optionalText("Absent in events about regions."),
   tag: optionalText("The tag that moved, or the first one under which the image was pushed."),
   digest: optionalText("The manifest. Absent when a tag was deleted."),

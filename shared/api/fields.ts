@@ -66,11 +66,16 @@ export const ImageQuerySchema = Type.Object({
   image: optionalText("NAME:TAG or NAME@DIGEST."),
 });
 
+export const TOKEN_SUBJECT = optionalText(
+  "The `sub` of the OIDC token with which the account logged in. It may be cut.",
+);
+
 export const AUTHOR_FIELDS = {
   at: text("When it was written."),
   node: text("The node that accepted the write."),
   region: text("That node's region."),
   actor: text("The account that made the write."),
+  tokenSubject: TOKEN_SUBJECT,
 };
 
 export const DELETE_REFUSAL = optionalText("Why this node would refuse the caller's delete of it.");

@@ -14,6 +14,8 @@ export const ANONYMOUS = "anonymous";
 /** The client of a request. Methods use the current accounts and permissions, so a long stream can check again. */
 export type Caller = {
   readonly name: string;
+  /** The name, and what tells apart the logins of one account whose OIDC rule grants by claims. A key for their state. */
+  readonly identity: string;
   /** Whether the caller may learn more about the cluster than `anonymous` may: see the access kind `observe`. */
   readonly mayObserve: () => boolean;
   /** Whether the caller has `admin` on `**`, and no token that is limited to scopes. */

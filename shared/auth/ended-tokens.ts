@@ -13,7 +13,7 @@ export type EndedToken = Static<typeof ENDED_TOKEN>;
 
 const TOKEN_LIST = Type.Object({ tokens: Type.Array(ENDED_TOKEN) });
 export type EndedTokenList = Static<typeof TOKEN_LIST>;
-/** Keyed by account name. */
+/** Keyed by `Caller.identity`, so that the jobs of a whole organization do not share one limit. */
 export const ENDED_TOKENS = defineCollection("auth/ended-tokens", TOKEN_LIST);
 
 export function endedTokensIn(document: ClusterDocument<EndedTokenList> | undefined): readonly EndedToken[] {

@@ -28,6 +28,11 @@ export class Permissions {
     this.#byName = Map.groupBy([...implicit, ...grants], ({ who }) => who);
   }
 
+  /** Returns the permissions of one login of an account, which has `extra` too. They say nothing of other accounts. */
+  forLogin(who: string, extra: readonly Grant[]): Permissions {
+    return new Permissions([...this.grantsOf(who), ...extra], [], new Map([[who, this.groupsOf(who)]]));
+  }
+
   groupsOf(who: string): readonly string[] {
     return this.#groups.get(who) ?? [];
   }

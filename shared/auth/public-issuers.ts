@@ -32,7 +32,7 @@ const GITHUB: PublicIssuer = {
     workflow_ref: BELOW_OWNER,
   },
   subjectKeys: { repo: BELOW_OWNER },
-  example: "repository: OWNER/NAME or repository_owner: OWNER",
+  example: "repository_owner_id: ID or repository: OWNER/NAME",
 };
 
 const GITLAB_OWNER_CLAIMS = {

@@ -7,6 +7,7 @@ import { withoutExpiryMark } from "./expired-tags.ts";
 import { withoutImportMark } from "./imports.ts";
 import type { Author } from "./register.ts";
 import { ROLLBACK_MARK } from "./rollbacks.ts";
+import { parseSubjectMark } from "./token-subjects.ts";
 
 export const PENDING_RELEASE_MARK = " (pending release)";
 
@@ -14,9 +15,12 @@ export function isPendingRelease({ actor }: Author): boolean {
   return actor.endsWith(PENDING_RELEASE_MARK);
 }
 
+export type ShownAuthor = Author & { readonly tokenSubject?: string };
+
 /** Returns the author as the API and events show it. */
-export function withoutMarks(author: Author): Author {
+export function withoutMarks(author: Author): ShownAuthor {
   const mark = [PENDING_RELEASE_MARK, ROLLBACK_MARK].find((one) => author.actor.endsWith(one));
   const actor = mark === undefined ? author.actor : author.actor.slice(0, -mark.length);
-  return withoutImportMark({ ...author, actor: withoutExpiryMark(actor) });
+  const plain = withoutImportMark({ ...author, actor: withoutExpiryMark(actor) });
+  return { ...plain, ...parseSubjectMark(plain.actor) };
 }

@@ -3,6 +3,7 @@
  * Nothing is recorded while accounts are off. An entry is written in the transaction of its change where there is one.
  * Other entries wait in memory while this node cannot write. The list also has the daily totals of `failed-logins.ts`.
  */
+
 import { AUDIT_LOG, type AuditEntry, IMAGE_AUDIT_LOG } from "../../../shared/auth/account.ts";
 import { accountsOfEntry, repositoriesOfEntry } from "../../../shared/auth/audit-subjects.ts";
 import { FAILED_LOGINS, type FailedLoginSum } from "../../../shared/auth/failed-logins.ts";
@@ -10,6 +11,7 @@ import { isWithin } from "../../../shared/auth/permissions.ts";
 import type { Collection, DocumentVersion } from "../../../shared/crdt/document.ts";
 import { DRILLS, firstEndOf } from "../../../shared/crdt/drills.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { withoutMarks } from "../../../shared/crdt/pending-releases.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import type { Glob } from "../../../shared/glob/glob.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -185,7 +187,7 @@ function matchesFilter(record: AuditRecord, filter: AuditFilter): boolean {
   const { actor = "", action: wanted = "", sinceMs = 0, untilMs = Number.POSITIVE_INFINITY } = filter;
   const atMs = wallMsOf(hlc);
   return (
-    (actor === "" || author.actor.toLowerCase() === actor.toLowerCase()) &&
+    (actor === "" || withoutMarks(author).actor.toLowerCase() === actor.toLowerCase()) &&
     (wanted === "" || `${action}.`.startsWith(`${wanted.toLowerCase()}.`)) &&
     sinceMs <= atMs &&
     atMs < untilMs &&

@@ -49,23 +49,24 @@ export class EndedTokens {
     return this.#revision;
   }
 
-  has(account: string, id: string | undefined): boolean {
-    return id !== undefined && endedTokensIn(this.#view.get(account)).some((token) => token.id === id);
+  has(identity: string, id: string | undefined): boolean {
+    return id !== undefined && endedTokensIn(this.#view.get(identity)).some((token) => token.id === id);
   }
 
-  /** Durable when it resolves. @throws {RegistryError} 409 if the account has too many records. */
-  async end(account: string, { id, expiresMs }: Omit<EndedToken, "endedMs">): Promise<void> {
+  /** Durable when it resolves. @throws {RegistryError} 409 if this `Caller.identity` has too many records. */
+  async end(identity: string, { id, expiresMs }: Omit<EndedToken, "endedMs">): Promise<void> {
     const { metadata, ageClock } = this.#deps;
+    const [account = identity] = identity.split(" ");
     await metadata.transact(account, async (transaction) => {
       await transaction.useDiskReserve();
-      const others = (await this.#readUnexpired(transaction, account)).filter((token) => token.id !== id);
+      const others = (await this.#readUnexpired(transaction, identity)).filter((token) => token.id !== id);
       if (others.length >= ENDED_TOKENS_MAX) {
         const message = `${account} has already logged out of ${ENDED_TOKENS_MAX} recent logins, so this one cannot be ended`;
         const hint = "a new password, token or signing key ends all of them";
         throw new RegistryError("UNSUPPORTED", { hint }, { status: 409, message });
       }
       const tokens = [...others, { id, endedMs: ageClock.stampMs(), expiresMs }];
-      await transaction.putDocument(ENDED_TOKENS, account, { tokens });
+      await transaction.putDocument(ENDED_TOKENS, identity, { tokens });
     });
   }
 
@@ -84,9 +85,9 @@ export class EndedTokens {
     return due.length > ERASE_BATCH_SIZE;
   }
 
-  async #readUnexpired(transaction: Transaction, account: string): Promise<EndedToken[]> {
+  async #readUnexpired(transaction: Transaction, identity: string): Promise<EndedToken[]> {
     const isExpired = this.#expiryPredicate();
-    return endedTokensIn(await transaction.document(ENDED_TOKENS, account)).filter((token) => !isExpired(token));
+    return endedTokensIn(await transaction.document(ENDED_TOKENS, identity)).filter((token) => !isExpired(token));
   }
 
   /**

@@ -19,6 +19,7 @@ import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { documentOf } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
+import { withoutMarks } from "../../../shared/crdt/pending-releases.ts";
 import { READMISSIONS } from "../../../shared/crdt/readmissions.ts";
 import { type RegisterKey, registerOf, type Version } from "../../../shared/crdt/register.ts";
 import { UPSTREAM_BLOCKS } from "../../../shared/crdt/upstream-blocks.ts";
@@ -122,7 +123,7 @@ function changesOf(bytes: Uint8Array, known: VersionVector): readonly AcceptedCh
   return change.register.versions.flatMap((version) => {
     const described = known.includes(version.dot) ? undefined : describe(change.key, version);
     const time = new Date(wallMsOf(version.hlc)).toISOString();
-    return described === undefined ? [] : { ...described, actor: version.author.actor, time };
+    return described === undefined ? [] : { ...described, actor: withoutMarks(version.author).actor, time };
   });
 }
 

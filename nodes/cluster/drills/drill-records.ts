@@ -3,6 +3,7 @@
 import type { DrillEndReason } from "../../../shared/api/drills.ts";
 import type { AuditEntry } from "../../../shared/auth/account.ts";
 import { DRILLS, firstEndOf, type StoredDrill } from "../../../shared/crdt/drills.ts";
+import { accountOfActor } from "../../../shared/crdt/token-subjects.ts";
 import { defined } from "../../../shared/defined.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
@@ -54,7 +55,12 @@ export class DrillRecords {
     const id = Buffer.from(random.bytes(ID_BYTES)).toString("hex");
     const detail = `drill ${id}: ${drain ? "drains the region" : "only observes"}`;
     await metadata.transact(actor, async (transaction) => {
-      await transaction.putDocument(DRILLS, id, { region, drain, actor, sinceMs: Math.floor(clock.wallMs()) });
+      await transaction.putDocument(DRILLS, id, {
+        region,
+        drain,
+        actor: accountOfActor(actor),
+        sinceMs: Math.floor(clock.wallMs()),
+      });
       await auditLog.append(transaction, { action: "drill.start", subject: region, detail });
     });
     return id;
@@ -67,7 +73,7 @@ export class DrillRecords {
       const { value: drill } = await transaction.document(DRILLS, id);
       if (drill === undefined || drill.ended !== undefined) return;
       await transaction.useDiskReserve();
-      const ended = { reason, ...defined({ detail }), atMs: Math.floor(clock.wallMs()), actor };
+      const ended = { reason, ...defined({ detail }), atMs: Math.floor(clock.wallMs()), actor: accountOfActor(actor) };
       await transaction.putDocument(DRILLS, id, { ...drill, ended });
       await auditLog.append(transaction, { ...endEntry({ ...drill, id }, { reason, detail }), endOfDrill: id });
     });

@@ -6,6 +6,7 @@
   import { Query } from "../state/query.svelte.ts";
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
+  import TokenSubject from "../ui/token-subject.svelte";
 
   /** The interval is long, because a filter may make the node read the entire log. */
   const REFRESH_MS = 15_000;
@@ -95,6 +96,7 @@
                 <td data-label="Actor">
                   <a href={address.linkWith({ actor: entry.actor, last: "" })}>{entry.actor}</a>
                   <p class="muted small nowrap">at {node}</p>
+                  <TokenSubject tokenSubject={entry.tokenSubject} />
                 </td>
                 <td data-label="Action">
                   <a href={address.linkWith({ action: entry.action, last: "" })}

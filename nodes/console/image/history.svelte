@@ -9,6 +9,7 @@
   import { OUTCOMES, shorten } from "../ui/format.ts";
   import Loaded from "../ui/loaded.svelte";
   import Time from "../ui/time.svelte";
+  import TokenSubject from "../ui/token-subject.svelte";
   import type { Rollback } from "./rollback.svelte.ts";
 
   type Props = {
@@ -31,7 +32,7 @@
         <p class="note warn" role="note">The last change already went back to an earlier image.</p>
       {/if}
       <ol class="list">
-        {#each moves as { to, outcome, at, actor, region, followsGap }}
+        {#each moves as { to, outcome, at, actor, tokenSubject, region, followsGap }}
           <li class="row">
             <div class="grow">
               <div class="row">
@@ -43,6 +44,7 @@
                 <span class="badge {OUTCOMES[outcome].tone}">{OUTCOMES[outcome].label}</span>
               </div>
               <p class="muted small"><Time {at} /> by {actor} in {region}</p>
+              <TokenSubject {tokenSubject} />
             </div>
             {#if to && to !== current && targets.includes(to)}
               {const isUndone = $derived(to === undone?.to)}

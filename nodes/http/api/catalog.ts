@@ -63,7 +63,7 @@ async function searchedNameOf(
 
 /** Without `pull`, the name could be that of an existing repository, whose tag the sample would replace. */
 async function pushableName(call: Call, operations: Operations): Promise<string | undefined> {
-  const grants = operations.accounts.directory.current.rights.grantsOf(call.caller.name);
+  const grants = call.caller.permissions().grantsOf(call.caller.name);
   const names = new Set([SAMPLE_NAME, ...grants.flatMap(({ match }) => samplesOf(match, SAMPLE_NAME))]);
   for (const name of names.values().filter(isRepositoryName)) {
     if (call.caller.may("pull", name) && (await canPush(call, operations, name))) return name;

@@ -2,6 +2,7 @@
  * The registry's own tokens: JWTs signed with the cluster's replicated key, so that every node accepts them. The claim
  * `crane` marks a go-containerregistry client, `push` a request for that permission, and `write` identifies the replicated
  * write that stored an SSO login. A logout records `jti`, which ends that token and those that have it as their `sid`.
+ * `subject` and `claims` come from the OIDC token with which the login began.
  */
 
 import { randomBytes } from "node:crypto";
@@ -24,6 +25,8 @@ const CLAIMS = Type.Object({
   crane: Type.Optional(Type.Boolean()),
   push: Type.Optional(Type.Boolean()),
   write: Type.Optional(Type.Object({ version: Type.String(), atMs: Type.Number() })),
+  subject: Type.Optional(Type.String()),
+  claims: Type.Optional(Type.Record(Type.String(), Type.String())),
 });
 
 export type TokenContext = JwtContext & {
@@ -35,8 +38,8 @@ export type TokenContext = JwtContext & {
 export async function signToken(login: Login, context: TokenContext): Promise<string> {
   const { name: sub, credentialId: cred, scopes: access, isFromCrane: crane, isForPush: push, write } = login;
   const jti = isEndedById(login) ? randomBytes(ID_BYTES).toString("base64url") : undefined;
-  const { expiresMs } = login;
-  const token = signJwt({ sub, cred, jti, sid: login.tokenId, access, crane, push, write }, expiresMs, context);
+  const { expiresMs, tokenId: sid, subject, claims } = login;
+  const token = signJwt({ sub, cred, jti, sid, access, crane, push, write, subject, claims }, expiresMs, context);
   // Anybody can get anonymous tokens, which would displace the others. Their clients only pull, and fetch a new one.
   if (sub !== ANONYMOUS) context.knownTokens?.noteIssued(token, { keyId: context.keys[0]?.id ?? "", expiresMs });
   return token;
@@ -56,7 +59,8 @@ export async function verifyToken(token: string, context: TokenContext): Promise
     signed === undefined ||
     (name !== ANONYMOUS && knownTokens?.noteAccepted(token, { keyId, expiresMs }, scopes !== undefined) === true);
   const terms = { expiresMs, keyId, ...(isKnown && { isKnown }), scopes, sessionId: claims.sid };
-  const login = { name, credentialId, ...terms, isFromCrane, isForPush, write };
+  const ofOidcToken = { subject: claims.subject, claims: claims.claims };
+  const login = { name, credentialId, ...terms, ...ofOidcToken, isFromCrane, isForPush, write };
   if (!isEndedById(login)) return login;
   // No logout could end it without an ID.
   return claims.jti === undefined ? undefined : { ...login, tokenId: claims.jti };

@@ -18,6 +18,8 @@ const VALID_SIGNATURE = 0;
 const WRONG_SIGNATURE = 1;
 const UNKNOWN_KEY = 2;
 
+const SUBJECT_IDS_HINT = "; this subject has IDs, so match repository_owner_id and repository in place of sub";
+
 export const MALFORMED: OidcRefusal = { reason: "the token is malformed", distance: UNKNOWN_KEY };
 
 export function unknownIssuer({ iss }: JWTPayload): OidcRefusal {
@@ -55,10 +57,15 @@ function claimMismatches(patterns: JsonObject, claims: JsonObject, path: string)
   return Object.entries(patterns).flatMap(([name, pattern]) => {
     const claim = claims[name];
     if (isJsonObject(pattern) && isJsonObject(claim)) return claimMismatches(pattern, claim, `${path}${name}.`);
-    return matchesClaim(pattern, claim)
-      ? []
-      : `the claim ${path}${name} is ${formatClaim(claim)}, not ${quoted(pattern)}`;
+    if (matchesClaim(pattern, claim)) return [];
+    const hint = name === "sub" && matchesWithoutIds(pattern, claim) ? SUBJECT_IDS_HINT : "";
+    return `the claim ${path}${name} is ${formatClaim(claim)}, not ${quoted(pattern)}${hint}`;
   });
+}
+
+/** GitHub's subject is `repo:OWNER@ID/NAME@ID:…` for a repository that was created or renamed since 15 July 2026. */
+function matchesWithoutIds(pattern: unknown, sub: unknown): boolean {
+  return typeof sub === "string" && matchesClaim(pattern, sub.replace(/^(repo:[^@/]+)@\d+(\/[^@:]+)@\d+/, "$1$2"));
 }
 
 export function expiryRefusal(exp: unknown): OidcRefusal {

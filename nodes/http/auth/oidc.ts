@@ -1,8 +1,10 @@
 /** Verifies OIDC tokens of CI systems. Only configured issuers are contacted, regardless of a token's `iss`. */
 
 import { createLocalJWKSet, decodeJwt, errors, type JWTPayload, type JWTVerifyGetKey, jwtVerify } from "jose";
+import { claimValuesFor } from "../../../shared/auth/claim-grants.ts";
 import { hasGrantsOf, type RuleCredential } from "../../../shared/auth/oidc-in-force.ts";
 import { type OidcRule, sessionMsOf } from "../../../shared/auth/oidc-rule.ts";
+import { recordedSubject } from "../../../shared/crdt/token-subjects.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { IssuerKeys } from "../../cluster/accounts/issuer-keys.ts";
@@ -44,7 +46,7 @@ export class OidcVerifier {
       const other = await this.#firstAdmitting({ token, claims, nowMs }, version);
       if ("reason" in other || !isNoWider(oidc, other.oidc)) return deniedByConcurrent(oidc);
     }
-    return { name: oidc.name, credentialId: id, expiresMs };
+    return { name: oidc.name, credentialId: id, expiresMs, ...keptOf(claims, oidc) };
   }
 
   /**
@@ -143,6 +145,11 @@ export function shortestSessionMs(token: string, credentials: readonly Credentia
 
 function isNoWider(rule: OidcRule, other: OidcRule): boolean {
   return rule.name === other.name && hasGrantsOf(other, rule);
+}
+
+function keptOf(claims: JWTPayload, rule: OidcRule): Pick<Login, "subject" | "claims"> {
+  const values = claimValuesFor(rule, claims);
+  return { subject: recordedSubject(rule.name, claims.sub), ...(Object.keys(values).length > 0 && { claims: values }) };
 }
 
 function claimsOf(token: string): JWTPayload | undefined {

@@ -1,9 +1,13 @@
 import type { AccessKind } from "../../../shared/api/access.ts";
 import { ANONYMOUS, type Caller, type Permission } from "../../../shared/auth/caller.ts";
+import { type ClaimValues, grantsFor } from "../../../shared/auth/claim-grants.ts";
+import type { Permissions } from "../../../shared/auth/permissions.ts";
+import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { prefixesOf } from "../../../shared/glob/glob.ts";
 import { isRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { isHub, isUnfollowed, type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import type { Credential } from "../../cluster/accounts/account-directory.ts";
 import type { LoginWrite } from "../../cluster/accounts/person-logins.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -30,6 +34,9 @@ export type Login = {
   readonly sessionId?: string | undefined;
   /** For single sign-on: the replicated write that recorded the login. */
   readonly write?: LoginWrite | undefined;
+  /** For an OIDC token, and what it was exchanged for: its `sub` as it is recorded, and the claims that grants use. */
+  readonly subject?: string | undefined;
+  readonly claims?: ClaimValues | undefined;
 };
 
 export const ANONYMOUS_LOGIN: Login = { name: ANONYMOUS, credentialId: "", expiresMs: Number.POSITIVE_INFINITY };
@@ -50,11 +57,32 @@ export class Principal implements Caller {
   readonly #deps: PrincipalDeps;
   /** The result of `#validUntilMs`, and the revision of the accounts for which it holds. Each pull asks for it. */
   #checked = { revision: -1, untilMs: 0 };
+  /** The permissions with the grants of the login's OIDC rule, if it has any, for one revision of the directory. */
+  #withRuleGrants: { readonly revision: number; readonly rights: Permissions | undefined } | undefined;
 
   constructor(deps: PrincipalDeps, login: Login | undefined) {
     this.#deps = deps;
     this.login = login;
     this.name = login?.name ?? ANONYMOUS;
+  }
+
+  get identity(): string {
+    const claims = this.login?.claims;
+    // No account's name has a space.
+    return claims === undefined ? this.name : `${this.name} ${hashSecret(JSON.stringify(claims))}`;
+  }
+
+  /** The grants of the account, and of the OIDC rule that admitted this login. Ignores its validity and its scopes. */
+  permissions(): Permissions {
+    const { directory } = this.#deps.accounts;
+    const { revision, current } = directory;
+    if (this.#withRuleGrants?.revision !== revision) {
+      const rule = this.#credential()?.oidc;
+      const grants = rule === undefined ? [] : grantsFor(this.name, rule, this.login?.claims ?? {});
+      const rights = grants.length === 0 ? undefined : current.rights.forLogin(this.name, grants);
+      this.#withRuleGrants = { revision, rights };
+    }
+    return this.#withRuleGrants.rights ?? current.rights;
   }
 
   /** Whether the login still holds: it has not expired or been ended, and its key and its credential are current. */
@@ -75,9 +103,8 @@ export class Principal implements Caller {
   /** Without `auth.sso.require`, anybody at the provider can log in, so such a login counts only with a grant. */
   mayObserve(): boolean {
     if (!this.isAuthenticated()) return false;
-    const { byName, rights } = this.#deps.accounts.directory.current;
-    const credential = byName.get(this.name)?.find(({ id }) => id === this.login?.credentialId);
-    return credential?.needsGrant !== true || rights.isGrantee(this.name);
+    const { rights } = this.#deps.accounts.directory.current;
+    return this.#credential()?.needsGrant !== true || rights.isGrantee(this.name);
   }
 
   isClusterAdmin(): boolean {
@@ -109,9 +136,8 @@ export class Principal implements Caller {
   }
 
   listPrefixes(): readonly string[] {
-    const { phase, directory } = this.#deps.accounts;
-    if (phase !== "ready") return [""];
-    const { rights } = directory.current;
+    if (this.#deps.accounts.phase !== "ready") return [""];
+    const rights = this.permissions();
     return prefixesOf([...rights.globsOf(this.name, "pull"), ...rights.globsOf(this.name, "view")]);
   }
 
@@ -144,25 +170,30 @@ export class Principal implements Caller {
 
   /** Whether the account has the permission on any repository glob, ignoring token scopes. */
   hasPermissionAnywhere(permission: Permission): boolean {
-    const { phase, directory } = this.#deps.accounts;
-    return phase === "off" || (this.isValid() && directory.current.rights.hasAnywhere(this.name, permission));
+    const { phase } = this.#deps.accounts;
+    return phase === "off" || (this.isValid() && this.permissions().hasAnywhere(this.name, permission));
   }
 
   /** Ignores scopes, so only `authorize` should use it; handlers call `may`. */
   hasPermission(permission: Permission, repo: string): boolean {
-    const { phase, directory } = this.#deps.accounts;
+    const { phase } = this.#deps.accounts;
     if (phase !== "ready") return phase === "off";
-    return directory.current.rights.find(this.isValid() ? this.name : ANONYMOUS, permission, repo) !== undefined;
+    return this.permissions().find(this.isValid() ? this.name : ANONYMOUS, permission, repo) !== undefined;
   }
 
-  #validUntilMs({ name, credentialId, expiresMs, keyId, isKnown, tokenId, sessionId }: Login): number {
+  #credential(): Credential | undefined {
+    const { byName } = this.#deps.accounts.directory.current;
+    return byName.get(this.name)?.find(({ id }) => id === this.login?.credentialId);
+  }
+
+  #validUntilMs({ name, expiresMs, keyId, isKnown, tokenId, sessionId }: Login): number {
     const { directory, endedTokens, knownTokens } = this.#deps.accounts;
-    const { byName, keys } = directory.current;
+    const { keys } = directory.current;
     const isKeyGone = keyId !== undefined && !keys.some(({ id }) => id === keyId);
     if (isKeyGone && !(isKnown === true && knownTokens.isKept(keyId))) return NEVER_VALID;
     if (name === ANONYMOUS) return expiresMs;
-    if (endedTokens.has(name, tokenId) || endedTokens.has(name, sessionId)) return NEVER_VALID;
-    const credential = byName.get(name)?.find(({ id }) => id === credentialId);
+    if (endedTokens.has(this.identity, tokenId) || endedTokens.has(this.identity, sessionId)) return NEVER_VALID;
+    const credential = this.#credential();
     return credential === undefined ? NEVER_VALID : Math.min(expiresMs, credential.expiresMs ?? expiresMs);
   }
 }

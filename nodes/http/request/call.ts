@@ -40,7 +40,7 @@ export type Call = {
   /** The image that `Route.image` returned. Resolved once, so that the handler gets what was authorized. */
   readonly image?: NamedImage;
   readonly caller: Principal;
-  /** The caller's name, as recorded in tag history and the audit log. */
+  /** The caller as tag history and the audit log record it: its name, with the mark of `token-subjects.ts`. */
   readonly actor: string;
   /** Identifies the client, by its address, for rate and connection limits. */
   readonly client: string;

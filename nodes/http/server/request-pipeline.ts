@@ -19,6 +19,7 @@ import { pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
 import type { DescriptorBudget } from "../../../shared/collections/descriptor-budget.ts";
+import { withSubjectMark } from "../../../shared/crdt/token-subjects.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { asError } from "../../../shared/oci/errors.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
@@ -226,7 +227,7 @@ export class RequestPipeline {
       headers,
       body,
       caller,
-      actor: caller.name,
+      actor: withSubjectMark(caller.name, caller.login?.subject),
       client,
       source,
       upstreams: this.#deps.handlerDeps.operations.policy.current().upstreams,

@@ -4,6 +4,7 @@ import { ANONYMOUS, type Permission } from "../../../shared/auth/caller.ts";
 import { GROUP_NAME_RULE, groupIn, isGroupName } from "../../../shared/auth/group.ts";
 import { isWithin } from "../../../shared/auth/permissions.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
+import { accountOfActor } from "../../../shared/crdt/token-subjects.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { readBarrier, type SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
@@ -66,14 +67,15 @@ function mayBeUnknownLocalGroup(accounts: Accounts, who: string): boolean {
 }
 
 function validate({ accounts }: Deps, { action, actor, who, rights, match }: PermissionChange): void {
+  const account = accountOfActor(actor);
   accounts.expectReady();
   const { current } = accounts.directory;
-  if (current.rights.findCovering(actor, "admin", match) === undefined) throw adminRequired(actor, match);
+  if (current.rights.findCovering(account, "admin", match) === undefined) throw adminRequired(actor, match);
   // Only a grant is validated: a glob that an earlier release accepted must stay revocable.
   if (action === "grant") expectValidGlob(match, "match");
   const robotScope = current.teamRobots.get(who)?.latest.within;
   if (robotScope !== undefined && !isWithin(match, robotScope)) {
-    if (current.rights.findCovering(actor, "admin", robotScope) === undefined) throw unknownAccount(who);
+    if (current.rights.findCovering(account, "admin", robotScope) === undefined) throw unknownAccount(who);
     throw conflict(`${who} is a team's robot, and can have permissions only within ${robotScope}`);
   }
   // With `admin`, the robot's creator could keep control through its token after losing that permission.

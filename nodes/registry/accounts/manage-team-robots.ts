@@ -2,6 +2,7 @@ import { isAccountName, type StoredAccount } from "../../../shared/auth/account.
 import { identityOf } from "../../../shared/auth/local-group.ts";
 import { REMOVALS, seenRemovals } from "../../../shared/auth/removal.ts";
 import { TEAM_ROBOTS, type TeamRobot, teamRobotId, teamRobotIn } from "../../../shared/auth/team-robot.ts";
+import { accountOfActor } from "../../../shared/crdt/token-subjects.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -106,19 +107,23 @@ export class ManageTeamRobots {
       this.#covers(actor, latest.within),
     );
     if (robots.length > 0) return robots;
-    throw new RegistryError("DENIED", undefined, { message: `${actor} manages no robot called ${name.slice(0, 64)}` });
+    throw new RegistryError("DENIED", undefined, {
+      message: `${accountOfActor(actor)} manages no robot called ${name.slice(0, 64)}`,
+    });
   }
 
   #covers(actor: string, glob: string): boolean {
-    return this.#deps.accounts.directory.current.rights.findCovering(actor, "admin", glob) !== undefined;
+    return (
+      this.#deps.accounts.directory.current.rights.findCovering(accountOfActor(actor), "admin", glob) !== undefined
+    );
   }
 
   #onlyGlobOf(actor: string): string {
-    const globs = this.#deps.accounts.directory.current.rights.administeredBy(actor);
+    const globs = this.#deps.accounts.directory.current.rights.administeredBy(accountOfActor(actor));
     const [only] = globs;
     if (only === undefined) throw adminRequired(actor, "any repository");
     if (globs.length === 1) return only;
-    const message = `${actor} administers several globs; name the robot's with --within: ${globs.join(" ")}`;
+    const message = `${accountOfActor(actor)} administers several globs; name the robot's with --within: ${globs.join(" ")}`;
     throw new RegistryError("UNSUPPORTED", { at: "within" }, { status: 400, message });
   }
 }

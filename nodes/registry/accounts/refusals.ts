@@ -1,3 +1,4 @@
+import { accountOfActor } from "../../../shared/crdt/token-subjects.ts";
 import { globProblem } from "../../../shared/glob/syntax.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
@@ -23,7 +24,9 @@ export function conflict(message: string, hint?: string): RegistryError {
 }
 
 export function adminRequired(actor: string, glob: string): RegistryError {
-  return new RegistryError("DENIED", undefined, { message: `${actor} lacks the admin permission on ${glob}` });
+  return new RegistryError("DENIED", undefined, {
+    message: `${accountOfActor(actor)} lacks the admin permission on ${glob}`,
+  });
 }
 
 /** `at` names the field of the request. */

@@ -2,10 +2,12 @@
  * Writes and reads the replicated list of overridden deletes, which `meridian conflicts` shows. An entry names one write of
  * a tag or a manifest, and counts only while that write is current, so the next one clears the entry.
  */
+
 import { type DeletedJson, OVERRIDDEN_DELETES } from "../../../shared/api/overridden-delete.ts";
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
+import { parseSubjectMark } from "../../../shared/crdt/token-subjects.ts";
 import { isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, isTag } from "../../../shared/oci/reference.ts";
 import type { Dependency } from "../../storage/images/writes-needing.ts";
@@ -37,7 +39,13 @@ export async function recordOverride(
   { hlc, author }: Version,
 ): Promise<void> {
   const reference = nameInScope(key);
-  const deleted = { kind: key.kind, reference, at: new Date(wallMsOf(hlc)).toISOString(), ...author };
+  const deleted = {
+    kind: key.kind,
+    reference,
+    at: new Date(wallMsOf(hlc)).toISOString(),
+    ...author,
+    ...parseSubjectMark(author.actor),
+  };
   await transaction.putDocument(OVERRIDDEN_DELETES, prefixOf(need) + reference, {
     tagged: String(need.version.hlc),
     deleted,

@@ -40,10 +40,10 @@ export class PrefixUsage {
   async read(
     names: readonly RepositoryName[],
     glob: Glob,
-    caller: Pick<Caller, "name" | "mayList">,
+    caller: Pick<Caller, "identity" | "mayList">,
   ): Promise<Totals | undefined> {
     const { clock, timers } = this.#deps;
-    const key = `${caller.name} ${glob.pattern}`;
+    const key = `${caller.identity} ${glob.pattern}`;
     const lastPermitted = (): Count | undefined => {
       const last = this.#finished.get(key);
       return last?.names.every((name) => caller.mayList(name)) === true ? last : undefined;

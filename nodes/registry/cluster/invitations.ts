@@ -31,6 +31,7 @@ import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { refusesInvitations } from "../../../shared/config/sections/tls.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { accountOfActor } from "../../../shared/crdt/token-subjects.ts";
 import { isFutureDated } from "../../../shared/future-dated.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
@@ -111,7 +112,10 @@ export class Invitations {
     });
     const nowMs = clock.wallMs();
     const times = { createdMs: Math.max(nowMs, memberKeys.newestMs(node)), expiresMs: nowMs + expiresInMs };
-    const authorization = { author: actor, signingKeyId: accounts.directory.current.keyRecords[0]?.id ?? "" };
+    const authorization = {
+      author: accountOfActor(actor),
+      signingKeyId: accounts.directory.current.keyRecords[0]?.id ?? "",
+    };
     const invitation = {
       ...times,
       ...authorization,

@@ -3,6 +3,7 @@
 import type { DrillJson, DrillSummaryJson } from "../../../shared/api/drills.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { isInCluster } from "../../../shared/cluster/member.ts";
+import { accountOfActor } from "../../../shared/crdt/token-subjects.ts";
 import { defined } from "../../../shared/defined.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { DRILL_LEASE_MS, DRILL_RENEW_MS, type DrillLeases, type Reports } from "../../cluster/drills/drill-leases.ts";
@@ -84,7 +85,7 @@ export class ManageDrills {
   async endByUndrain(node: NodeId, actor: string, signal: AbortSignal): Promise<DrillSummaryJson | undefined> {
     const { drillLeases } = this.#deps;
     const drills = drillLeases.unended().filter(({ region }) => this.#nodesOf(region).includes(node));
-    const request = { reason: "undrained", detail: `${actor} undrained ${node}`, actor } as const;
+    const request = { reason: "undrained", detail: `${accountOfActor(actor)} undrained ${node}`, actor } as const;
     for (const { id } of drills) await drillLeases.end(id, request, signal);
     const ended = drills.find(({ id }) => this.#find(id).ended?.reason === request.reason);
     return ended && summaryOf(ended);

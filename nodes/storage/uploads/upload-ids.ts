@@ -10,9 +10,10 @@
  * no more than a new session would. The HMAC, keyed by a secret of the data directory, rejects forged IDs and IDs
  * issued for another repository.
  */
-import { createHmac, timingSafeEqual } from "node:crypto";
 
+import { createHmac, timingSafeEqual } from "node:crypto";
 import { isNodeId, type NodeId } from "../../../shared/cluster/identity.ts";
+import { accountOfActor } from "../../../shared/crdt/token-subjects.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Random } from "../../ports/random.ts";
 
@@ -45,7 +46,7 @@ export function keyOfUpload(id: string): string {
   return id.slice(0, 2 * RANDOM_BYTES);
 }
 
-/** Whether `actor` opened the session. Any node can check this; an id that was altered to pass matches no session. */
+/** Whether the account of `actor` opened the session. Any node can check this; an id that was altered to pass matches no session. */
 export function isUploadOf(id: string, actor: string): boolean {
   const key = Buffer.from(keyOfUpload(id), "hex");
   return accountHash(key, actor).equals(key.subarray(ACCOUNT_HASH_OFFSET));
@@ -53,7 +54,7 @@ export function isUploadOf(id: string, actor: string): boolean {
 
 function accountHash(key: Buffer, actor: string): Buffer {
   return createHmac("sha256", key.subarray(0, ACCOUNT_HASH_OFFSET))
-    .update(actor)
+    .update(accountOfActor(actor))
     .digest()
     .subarray(0, RANDOM_BYTES - ACCOUNT_HASH_OFFSET);
 }

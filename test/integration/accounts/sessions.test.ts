@@ -121,3 +121,23 @@ test.each([
   pass(1);
   expect((await meridian(`whoami ${eu.registry}`)).exitCode).toBe(4);
 });
+
+test("login prints the rule's account, whatever name was typed", async () => {
+  expect((await logIn("default")).out).toBe(`logged in to ${eu.registry} as release\n`);
+  expect((await logIn("off")).out).toBe(`logged in to ${eu.registry} as release\n`);
+});
+
+test("a job that administers a team is recorded with its subject, and known by its account", async () => {
+  await eu.admin.access("grant release admin team/**");
+  const job = eu.as(basic("job", await startSession()));
+
+  expectStatus(await job.api("POST", "robots", { name: "team-bot" }), 200);
+  expect(await job.access("grant team-bot pull team/app")).toBe(200);
+  const ownGrant = { who: "release", rights: ["admin"], match: "team/**" };
+  expect((await job.api("POST", "access/revoke?keepOwnAdmin=true", ownGrant)).status).toBe(409);
+  expect((await job.api("DELETE", "robots/team-bot")).status).toBe(200);
+
+  const { entries } = JSON.parse((await eu.admin.api("GET", "audit?actor=release")).body.toString());
+  const actions = ["robot.remove", "access.grant", "robot.add"];
+  expect(entries).toMatchObject(actions.map((action) => ({ action, actor: "release", tokenSubject: "job" })));
+});

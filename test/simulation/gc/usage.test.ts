@@ -72,7 +72,7 @@ test("a slow count of prefixes is reused, but not once the caller has lost one o
   const clock = { wallMs: () => 0, monotonicMs: () => (nowMs += 1_000) };
   const usage = new PrefixUsage({ clock, timers, metadata, workers: { signal: SIGNAL } });
   const prefixesFor = async (...permitted: string[]) => {
-    const caller = { name: "ci", mayList: (name: string) => permitted.includes(name) };
+    const caller = { identity: "ci", mayList: (name: string) => permitted.includes(name) };
     const names = permitted.map((name) => parseRepositoryName(name));
     const totals = await world.run(usage.read(names, compileGlob("**"), caller));
     return totals?.prefixes.map(({ prefix }) => prefix);

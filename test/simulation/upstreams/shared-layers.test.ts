@@ -30,6 +30,7 @@ function callerWith(...repos: readonly string[]): Caller {
   const may: Caller["may"] = (_, repo) => repos.includes(repo);
   return {
     name: "ada",
+    identity: "ada",
     mayObserve: yes,
     isClusterAdmin: no,
     hasAdminAccount: no,

@@ -8,6 +8,7 @@ const [OLD, NEW] = [alpineWithMusl("1"), alpineWithMusl("2")];
 const PAIR = { base: parseDigest(OLD[1][1].digest), layer: parseDigest(NEW[1][1].digest) };
 const EDGE: Caller = {
   name: "edge",
+  identity: "edge",
   mayObserve: () => true,
   isClusterAdmin: () => false,
   hasAdminAccount: () => false,

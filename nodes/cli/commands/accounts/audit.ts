@@ -4,6 +4,7 @@ import { printCall } from "../../remote/find-server.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
+import { tokenSubjectColumn } from "../../terminal/token-subject-column.ts";
 import { apiCommand } from "./api-command.ts";
 
 type AuditOptions = ServerOptions & {
@@ -45,14 +46,15 @@ export function define(program: CliCommand, session: Session): void {
       const call = [ACCOUNTS_API.audit, { query: { n: options.limit, last: options.after, ...filter } }] as const;
       const { next } = await printCall(session, options, call, ({ entries }) =>
         formatTable(
-          ["WHEN", "NODE", "ACTOR", "ACTION", "SUBJECT", "DETAIL"],
-          entries.map(({ at, node, actor, action, subject, detail = "" }) => [
+          ["WHEN", "NODE", "ACTOR", "ACTION", "SUBJECT", "DETAIL", ...tokenSubjectColumn(entries)],
+          entries.map(({ at, node, actor, action, subject, detail = "", tokenSubject = "" }) => [
             at,
             node,
             actor,
             action,
             subject,
             detail,
+            tokenSubject,
           ]),
         ),
       );

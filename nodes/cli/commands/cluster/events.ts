@@ -103,10 +103,11 @@ function eventLine({
   type,
   subject,
   rejectedby,
-  data: { node, actor, tag, reason, digest = "(deleted)" },
+  data: { node, actor, tokenSubject, tag, reason, digest = "(deleted)" },
 }: EventJson): string {
   const target = tag === undefined ? "" : ` → ${digest}`;
-  const who = actor === undefined ? `at ${node}` : `by ${actor} at ${node}`;
+  const job = tokenSubject === undefined ? "" : ` (${tokenSubject})`;
+  const who = actor === undefined ? `at ${node}` : `by ${actor}${job} at ${node}`;
   const why = reason === undefined ? "" : `  ${reason}`;
   const rejection = rejectedby === undefined ? "" : `  rejected by ${rejectedby}`;
   return `${safeText(`${time}  ${type.padEnd(TYPE_WIDTH)}  ${subject}${target}  ${who}${why}${rejection}`)}\n`;

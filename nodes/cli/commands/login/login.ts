@@ -25,6 +25,14 @@ type LoginOptions = OutputOptions &
     readonly also?: readonly string[];
   };
 
+/** `account` is set for an OIDC token, whose rule chooses the account whatever `name` was typed. */
+type Login = {
+  readonly name: string;
+  readonly account?: string | undefined;
+  readonly password: string;
+  readonly expires?: string | undefined;
+};
+
 export function define(program: Command, session: Session): void {
   withHttpOptions(withOutputOptions(program.command("login").argument("[host]")))
     .description(
@@ -52,36 +60,37 @@ export function define(program: Command, session: Session): void {
       const { server, suffix } = splitNamespace(host ?? (await defaultServer(session.environment)));
       const base = await resolveServer(server, options, session);
       const others = (options.also ?? []).map((other) => parseServer(other, options.plainHttp).host);
-      const {
-        name: username,
-        password,
-        expires,
-      } = options.sso === true
-        ? await logInByCode(new ManagementClient(base, httpClientFor(options, session, "none")), base.origin, session)
-        : await logInByPassword(base, options, session);
+      const login: Login =
+        options.sso === true
+          ? await logInByCode(new ManagementClient(base, httpClientFor(options, session, "none")), base.origin, session)
+          : await logInByPassword(base, options, session);
+      const { name: username, account = username, password, expires } = login;
 
       const store = await storeCredentials(base.host + suffix, { username, secret: password }, session);
       for (const other of others) await storeCredentials(other + suffix, { username, secret: password }, session);
       note(session, options.quiet, `credentials stored in ${store}`);
       if (expires !== undefined) note(session, options.quiet, `this login expires ${safeText(expires)}`);
-      const value = { host: base.host, username, store, expires };
+      const value = { host: base.host, username, account, store, expires };
       await printResult(session, options.format, {
         value,
-        text: `logged in to ${base.host}${suffix} as ${safeText(username)}\n`,
+        text: `logged in to ${base.host}${suffix} as ${safeText(account)}\n`,
       });
     });
 }
 
-async function logInByPassword(base: URL, options: LoginOptions, session: Session) {
+async function logInByPassword(base: URL, options: LoginOptions, session: Session): Promise<Login> {
   const username = await readUsername(options, session);
   const ping = async (secret: string) =>
     await new RegistryClient(base, httpClientFor(options, session, { username, secret })).ping(session.signal);
   const credentials = { username, secret: await readAcceptedPassword(session, options.passwordStdin, ping) };
 
   const http = httpClientFor(options, session, credentials);
-  const { password = credentials.secret, expires } =
-    (await exchangeToken(credentials.secret, base, http, session)) ?? {};
-  return { name: username, password, expires };
+  const {
+    name: account,
+    password = credentials.secret,
+    expires,
+  } = (await exchangeToken(credentials.secret, base, http, session)) ?? {};
+  return { name: username, account, password, expires };
 }
 
 async function readUsername({ username, passwordStdin }: LoginOptions, session: Session): Promise<string> {

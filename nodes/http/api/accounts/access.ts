@@ -33,7 +33,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
       ...(isSsoUserName(caller.name) ? { sso: true } : {}),
       ...(caller.isAuthenticated() && !caller.mayObserve() ? { limited: true } : {}),
       ...groupsJson(caller, accounts.directory.current.rights),
-      ...grantListOf(usableGrants(caller, accounts.directory.current.rights)),
+      ...grantListOf(usableGrants(caller)),
     }),
   }),
   ...GRANT_ROUTES,
@@ -43,7 +43,8 @@ export const ACCESS_ROUTES: readonly Route[] = [
     handle: ({ query: { who, repository }, caller }, deps) => {
       const repo = parseRepositoryName(repository);
       if (who !== caller.name) authorize(caller, "view", repo);
-      const granted = currentPermissions(deps);
+      const ofAccounts = currentPermissions(deps);
+      const granted = who === caller.name ? caller.permissions() : ofAccounts;
       if (who !== ANONYMOUS && who !== caller.name) expectKnownGrantee(who, caller.name, repo, deps);
       const rights = ACTIONS.map((right) => {
         const found = granted.find(who, right, repo);
@@ -111,9 +112,9 @@ function parseTime(field: string, text = ""): number | undefined {
 }
 
 /** A scoped token lists only its scopes, so that it does not reveal the account's other permissions. */
-function usableGrants(caller: Principal, rights: Permissions): readonly Grant[] {
+function usableGrants(caller: Principal): readonly Grant[] {
   const { name: who, login } = caller;
-  if (login?.scopes === undefined) return rights.grantsOf(who);
+  if (login?.scopes === undefined) return caller.permissions().grantsOf(who);
   return login.scopes.flatMap(({ name }) =>
     ACTIONS.filter((right) => caller.may(right, name)).map((right) => ({ who, right, match: name })),
   );

@@ -18,11 +18,11 @@ export const GRANT_ROUTES: readonly Route[] = [
   apiRoute(ACCOUNTS_API.grants, {
     access: "account",
     summary: "The grants that apply to the caller, and those that the caller administers or views",
-    handle: ({ actor, query: { groupsOf } }, deps) => {
+    handle: ({ caller: { name }, query: { groupsOf } }, deps) => {
       const rights = currentPermissions(deps);
-      const grants = visibleTo(actor, rights.grants, rights);
+      const grants = visibleTo(name, rights.grants, rights);
       const globs = [...new Set(grants.map(({ match }) => match))];
-      const managed = globs.filter((glob) => rights.findCovering(actor, "admin", glob) !== undefined);
+      const managed = globs.filter((glob) => rights.findCovering(name, "admin", glob) !== undefined);
       const list = { ...grantListOf(grants), managed };
       if (groupsOf === undefined) return list;
       const grantees = new Set(grants.map(({ who }) => who));
@@ -48,9 +48,9 @@ export const GRANT_ROUTES: readonly Route[] = [
       const { json, actor, query } = call;
       const takes = ({ who, right, match }: Grant): boolean =>
         who === json.who && match === json.match && json.rights.includes(right);
-      const ofActor = checkOwnAdmin(currentPermissions(deps), { ...query, actor, takes });
+      const ofActor = checkOwnAdmin(currentPermissions(deps), { ...query, actor: call.caller.name, takes });
       const changed = await deps.operations.changePermissions({ ...json, action: "revoke", actor });
-      const warnings = [...warningsOfRevocation(actor, json, changed, currentPermissions(deps)), ...ofActor];
+      const warnings = [...warningsOfRevocation(call.caller.name, json, changed, currentPermissions(deps)), ...ofActor];
       return { ...changeJson(call, json.who, changed, deps), ...warningsJson(warnings) };
     },
   }),
@@ -66,12 +66,12 @@ function visibleTo(viewer: string, grants: readonly Grant[], rights: Permissions
   return grants.filter((grant) => own.has(grant) || rights.findCovering(viewer, "view", grant.match) !== undefined);
 }
 
-function changeJson({ actor }: Call, who: string, changed: readonly Permission[], deps: HandlerDeps) {
+function changeJson({ caller }: Call, who: string, changed: readonly Permission[], deps: HandlerDeps) {
   const rights = currentPermissions(deps);
   return {
     changed: changed.filter((right) => right !== "view"),
     ...(changed.includes("view") ? { viewChanged: true } : {}),
-    ...grantListOf(visibleTo(actor, rights.grantsOf(who), rights)),
+    ...grantListOf(visibleTo(caller.name, rights.grantsOf(who), rights)),
   };
 }
 

@@ -33,9 +33,9 @@ export const GROUP_ROUTES: readonly Route[] = [
   writeApiRoute(GROUPS_API.removeMembers, {
     access: "manage",
     summary: "Removes accounts from a local group",
-    handle: async ({ json: { group, members }, query, actor }, deps) => {
-      const takes = ({ who }: Grant): boolean => who === granteeOf(group) && members.includes(actor);
-      const warnings = checkOwnAdmin(currentPermissions(deps), { ...query, actor, takes });
+    handle: async ({ json: { group, members }, query, actor, caller }, deps) => {
+      const takes = ({ who }: Grant): boolean => who === granteeOf(group) && members.includes(caller.name);
+      const warnings = checkOwnAdmin(currentPermissions(deps), { ...query, actor: caller.name, takes });
       const changed = await deps.operations.manageGroups.removeMembers(actor, group, members);
       const absent = members.filter((name) => !changed.includes(name)).map((name) => `${name} was not in ${group}`);
       return { group, changed, ...warningsJson([...absent, ...warnings]) };
@@ -44,9 +44,9 @@ export const GROUP_ROUTES: readonly Route[] = [
   writeApiRoute(GROUPS_API.remove, {
     access: "manage",
     summary: "Removes a local group with its grants, or the grants of a provider's group",
-    handle: async ({ json: { group }, query, actor }, deps) => {
+    handle: async ({ json: { group }, query, actor, caller }, deps) => {
       const takes = ({ who }: Grant): boolean => who === granteeOf(group);
-      const warnings = checkOwnAdmin(currentPermissions(deps), { ...query, actor, takes });
+      const warnings = checkOwnAdmin(currentPermissions(deps), { ...query, actor: caller.name, takes });
       return { group, changed: await deps.operations.manageGroups.remove(actor, group), ...warningsJson(warnings) };
     },
   }),

@@ -23,7 +23,7 @@ export const LOGOUT_ROUTE: Route = apiRoute(SSO_API.logOut, {
     const mayObserve = caller.mayObserve();
 
     if (id === undefined) await accounts.personLogins.revoke(name, login.credentialId);
-    else await accounts.endedTokens.end(name, { id, expiresMs });
+    else await accounts.endedTokens.end(caller.identity, { id, expiresMs });
     return withUnconfirmed(SSO_API.logOut, { revoked: true }, await operations.awaitReplication(signal), mayObserve);
   },
 });

@@ -11,7 +11,7 @@ export const SESSION_ROUTES: readonly Route[] = [
     summary: "Exchanges an OIDC token for a password that lasts as long as its rule allows",
     handle: async ({ json: { token }, client }, { authenticator, operations: { accounts } }) => {
       const { login = ANONYMOUS_LOGIN } = await authenticator.logIn({ name: "", password: token }, client);
-      const { name, credentialId, keyId } = login;
+      const { name, credentialId, keyId, subject, claims } = login;
       const credentials = accounts.directory.current.byName.get(name) ?? [];
       const rule = credentials.find(({ id }) => id === credentialId)?.oidc;
       // Reject the cluster's own tokens (they have a `keyId`), or a session could renew itself indefinitely.
@@ -25,7 +25,7 @@ export const SESSION_ROUTES: readonly Route[] = [
       if (expiresMs <= login.expiresMs) {
         return { name, password: token, expires: new Date(login.expiresMs).toISOString() };
       }
-      const password = await signSession({ name, credentialId, expiresMs }, context);
+      const password = await signSession({ name, credentialId, expiresMs, subject, claims }, context);
       await accounts.loginReplication.wait();
       return { name, password, expires: new Date(expiresMs).toISOString() };
     },

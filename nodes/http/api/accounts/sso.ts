@@ -84,8 +84,8 @@ export const SSO_ROUTES: readonly Route[] = [
     access: "account",
     summary: "Ends one of the caller's logins by single sign-on",
     handle: async (call, { operations: { accounts } }) => {
-      const isSsoUser = accounts.directory.current.people.has(call.actor);
-      return { revoked: isSsoUser && (await accounts.personLogins.revoke(call.actor, pathParam(call, "id"))) };
+      const isSsoUser = accounts.directory.current.people.has(call.caller.name);
+      return { revoked: isSsoUser && (await accounts.personLogins.revoke(call.caller.name, pathParam(call, "id"))) };
     },
   }),
 ];

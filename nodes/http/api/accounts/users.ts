@@ -45,9 +45,9 @@ export const USER_ROUTES: readonly Route[] = [
     summary: "Sets the caller's password, or anybody's for a cluster administrator",
     handle: async (call, { operations, authenticator }) => {
       const name = pathParam(call, "account");
-      if (name !== call.actor) authorize(call.caller, "manage", undefined);
+      if (name !== call.caller.name) authorize(call.caller, "manage", undefined);
       const hash = await authenticator.hasher.hash(call.json.password, call.client);
-      authorize(call.caller, name === call.actor ? "account" : "manage", undefined);
+      authorize(call.caller, name === call.caller.name ? "account" : "manage", undefined);
       await operations.manageAccounts.setPassword(call.actor, name, hash);
       return accountJson({ name, kind: "user" });
     },
@@ -56,15 +56,16 @@ export const USER_ROUTES: readonly Route[] = [
   apiRoute(ACCOUNTS_API.robots, {
     access: "view-team",
     summary: "The robots whose glob the caller administers or views, including expired ones",
-    handle: ({ caller, actor }, deps) => {
+    handle: ({ caller }, deps) => {
       const { manageTeamRobots } = deps.operations;
       const robots = listAccounts(deps).filter(
-        ({ name, kind }) => kind === "robot" && (caller.isClusterViewer() || manageTeamRobots.isVisibleTo(actor, name)),
+        ({ name, kind }) =>
+          kind === "robot" && (caller.isClusterViewer() || manageTeamRobots.isVisibleTo(caller.name, name)),
       );
       const names = robots.map(({ name }) => name);
       return {
         robots,
-        managed: names.filter((name) => caller.isClusterAdmin() || manageTeamRobots.isManagedBy(actor, name)),
+        managed: names.filter((name) => caller.isClusterAdmin() || manageTeamRobots.isManagedBy(caller.name, name)),
       };
     },
   }),
