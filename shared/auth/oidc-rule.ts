@@ -2,7 +2,7 @@
 
 import { type Static, Type } from "typebox";
 import { parseDuration } from "../units.ts";
-import type { Permission } from "./caller.ts";
+import type { RULE_PERMISSIONS } from "./claim-grants.ts";
 import { hashSecret } from "./secret-hash.ts";
 
 export const SESSION_DEFAULT = "1h";
@@ -26,7 +26,7 @@ export type OidcRule = Static<typeof RULE> & {
   /** Only a rule of the `oidc` section has these. */
   readonly grants?: RuleGrant[];
 };
-export type RuleGrant = { allow: Permission[]; match: string };
+export type RuleGrant = { allow: (typeof RULE_PERMISSIONS)[number][]; match: string };
 export type ConfiguredRule = Static<typeof RULE> & { readonly jwksFile?: string };
 
 /**

@@ -5,7 +5,7 @@ import { parseDuration } from "../units.ts";
 import { checkedString, closedObject } from "../yaml/fields.ts";
 import type { Problem } from "../yaml/problem.ts";
 import { ACCOUNT_NAME_RULE, isAccountName } from "./account.ts";
-import { PERMISSIONS } from "./caller.ts";
+import { RULE_PERMISSIONS, templateProblem } from "./claim-grants.ts";
 import { signingKeysIn } from "./jwks.ts";
 import { hashOfKey, SESSION_DEFAULT, SESSION_MS_MAX } from "./oidc-rule.ts";
 import { missingOwnerProblem } from "./public-issuers.ts";
@@ -24,7 +24,7 @@ const CLAIM_PATTERN = Type.Refine(
 );
 
 const RULE_GRANT = closedObject({
-  allow: Type.Array(Type.Enum(PERMISSIONS), { minItems: 1, description: "The permissions." }),
+  allow: Type.Array(Type.Enum(RULE_PERMISSIONS), { minItems: 1, description: "The permissions." }),
   match: Type.String({ minLength: 1, description: "Glob on the repository name. `{CLAIM}` is that claim's value." }),
 });
 
@@ -70,6 +70,10 @@ export function* oidcProblems(rules: readonly OidcSectionRule[]): Generator<Prob
   for (const [at, rule] of rules.entries()) {
     const ownerless = missingOwnerProblem(rule);
     if (ownerless !== undefined) yield { path: ["oidc", at, "claims"], message: ownerless };
+    for (const [index, { match }] of (rule.grants ?? []).entries()) {
+      const message = templateProblem(match, rule.claims);
+      if (message !== undefined) yield { path: ["oidc", at, "grants", index, "match"], message };
+    }
     for (const problem of rule.jwks === undefined ? [] : signingKeysIn(rule.jwks.keys).problems) {
       yield { path: ["oidc", at, "jwks"], message: `cannot be used: ${problem}` };
     }

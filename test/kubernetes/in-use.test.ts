@@ -6,7 +6,6 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, expect, test, vi } from "vitest";
-import { parse } from "yaml";
 
 import { PROJECT, run } from "../support/deploy/programs.ts";
 import { WalkThrough } from "./walk-through.ts";
@@ -30,9 +29,7 @@ function fileInGuide(name: string, page = guide): string {
   return text.replaceAll(/^ {3}/gm, "");
 }
 
-const { auth: OIDC_RULES }: { auth: object } = parse(fileInGuide("oidc.yaml"));
-
-async function startNode(region: string, address: string, number: number, auth = OIDC_RULES): Promise<void> {
+async function startNode(region: string, address: string, number: number): Promise<void> {
   const config = {
     node: `${region}-1`,
     region,
@@ -41,7 +38,7 @@ async function startNode(region: string, address: string, number: number, auth =
     advertise: { registry: `https://${address}` },
     join: number === 1 ? [] : ["127.0.0.1:7001"],
     tls: { certFile: "certs/registry.crt", keyFile: "certs/registry.key" },
-    auth: { adminPasswordFile: "password", ...auth },
+    auth: { adminPasswordFile: "password" },
     insecure: true,
   };
   await writeFile(join(folder, `${region}.yaml`), JSON.stringify(config));
@@ -110,6 +107,9 @@ beforeAll(async () => {
     install -D certs/ca.crt /etc/containerd/certs.d/${US}/ca.crt`);
   await startNode("eu", EU, 1);
   await startNode("us", US, 2);
+  const jwks = (await readFile(join(folder, "jwks.json"), "utf8")).trim();
+  await writeFile(join(folder, "access.yaml"), fileInGuide("access.yaml").replaceAll("{ keys: [] }", jwks));
+  await shell.type("meridian access apply access.yaml --yes");
   await shell.type(`
     echo 'replication: [{ match: "**", minRegions: 1 }]' | tee policy.yaml | meridian policy apply - --yes
     cp "$(command -v busybox)" .
@@ -194,10 +194,8 @@ test("without OIDC rules, the CronJob reports as a robot", async () => {
   const [, commands = "", secret = ""] =
     /^### With a robot instead.*?```bash\n(.*?)```.*?`(- secret: .*?)`/ms.exec(guide) ?? [];
   await shell.type("kubectl delete namespace meridian-in-use; meridian in-use rm prod-us");
-  await stopNode("us");
-  await startNode("eu", EU, 1, {});
-  await startNode("us", US, 2, {});
-  // The rule of either node takes the name, also while that node is down.
+  await startNode("eu", EU, 1);
+  await shell.type("echo 'oidc: []' >access.yaml; meridian access apply access.yaml --yes");
   await expect.poll(async () => await shell.type("meridian user list"), SOON).not.toContain("reporter");
   await shell.type(commands);
 

@@ -31,8 +31,8 @@ function newKey(kid: string) {
 }
 
 const manual = await readFile(join(import.meta.dirname, "../../../docs/reference/pipelines.md"), "utf8");
-const example: { auth: { oidc: object[] } } = parse(/## GitLab[^]*?```yaml\n([^]*?)```/.exec(manual)?.[1] ?? "");
-const [manualRule] = example.auth.oidc;
+const example: { oidc: [{ grants: unknown }] } = parse(/## GitLab[^]*?```yaml\n([^]*?)```/.exec(manual)?.[1] ?? "");
+const [{ grants: _grants, ...manualRule }] = example.oidc;
 const folder = await temporaryFolder();
 // The file stands in for gitlab.com's keys, so that the node contacts nobody.
 const jwksFile = join(folder.path, "jwks.json");
