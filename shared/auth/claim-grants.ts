@@ -5,14 +5,13 @@
  * Whoever runs a job may choose a claim's value. It is used only if it is a repository name itself, and no such name
  * has a character that is special in a glob.
  */
+
 import { isJsonObject, type JsonObject } from "../encoding/json.ts";
 import { expandBraces, globProblem } from "../glob/syntax.ts";
 import { isRepositoryName } from "../oci/reference.ts";
 import { quoted } from "../yaml/problem.ts";
 import type { Grant } from "./account.ts";
-
-/** With `admin`, a job could create robots and grants that outlast it. `view` is checked by the account's name. */
-export const RULE_PERMISSIONS = ["pull", "push", "delete"] as const;
+import { RULE_PERMISSIONS } from "./oidc-rule.ts";
 
 type Rule = {
   readonly claims: JsonObject;

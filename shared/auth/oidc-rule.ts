@@ -2,11 +2,13 @@
 
 import { type Static, Type } from "typebox";
 import { parseDuration } from "../units.ts";
-import type { RULE_PERMISSIONS } from "./claim-grants.ts";
 import { hashSecret } from "./secret-hash.ts";
 
 export const SESSION_DEFAULT = "1h";
 export const SESSION_MS_MAX = 24 * 3_600_000;
+
+/** With `admin`, a job could create robots and grants that outlast it. `view` is checked by the account's name. */
+export const RULE_PERMISSIONS = ["pull", "push", "delete"] as const;
 
 /** A public JSON Web Key. */
 const ISSUER_KEY = Type.Record(Type.String(), Type.String());

@@ -5,9 +5,9 @@ import { parseDuration } from "../units.ts";
 import { checkedString, closedObject } from "../yaml/fields.ts";
 import type { Problem } from "../yaml/problem.ts";
 import { ACCOUNT_NAME_RULE, isAccountName } from "./account.ts";
-import { RULE_PERMISSIONS, templateProblem } from "./claim-grants.ts";
+import { templateProblem } from "./claim-grants.ts";
 import { signingKeysIn } from "./jwks.ts";
-import { hashOfKey, SESSION_DEFAULT, SESSION_MS_MAX } from "./oidc-rule.ts";
+import { hashOfKey, RULE_PERMISSIONS, SESSION_DEFAULT, SESSION_MS_MAX } from "./oidc-rule.ts";
 import { missingOwnerProblem } from "./public-issuers.ts";
 import { isSecureUrl } from "./secure-url.ts";
 
