@@ -2,6 +2,7 @@
 import type { Node } from "../../nodes/node.ts";
 import { type Access, accessOf, entriesOf } from "../../shared/access-file/entries.ts";
 import { type AccessStep, planAccess } from "../../shared/access-file/plan.ts";
+import type { WantedSections } from "../../shared/access-file/sections.ts";
 import { type AccessEntry, entryKey } from "../../shared/auth/access-file.ts";
 import { ADMIN } from "../../shared/auth/account.ts";
 import { ANONYMOUS } from "../../shared/auth/caller.ts";
@@ -84,12 +85,18 @@ function accessAt({ operations: { accounts } }: Node): Access {
   };
 }
 
+type ApplyOptions = {
+  readonly share?: number;
+  readonly replaces?: string | undefined;
+  readonly sections?: WantedSections;
+};
+
 /** Does what `access apply` does, and stops after a `share` of its steps. @throws {RegistryError} */
 export async function applyFile(
   node: Node,
   name: string,
   wanted: Access,
-  { share = 1, replaces }: { readonly share?: number; readonly replaces?: string | undefined } = {},
+  { share = 1, replaces, sections = {} }: ApplyOptions = {},
 ): Promise<void> {
   const current = accessAt(node);
   const records = await node.operations.accessRecords.list();
@@ -105,6 +112,7 @@ export async function applyFile(
     current,
     records,
     robots,
+    sections: { wanted: sections, current: node.operations.accessSections.list(), isForced: true },
     isPruning: false,
     spared: new Set(),
   });
@@ -119,6 +127,10 @@ async function perform({ operations }: Node, step: AccessStep, token: string): P
       return await accessRecords.update(ADMIN, step);
     case "record-robots":
       return await operations.updateRobotRecords(ADMIN, step);
+    case "set-oidc":
+      return await operations.accessSections.setOidc(ADMIN, step);
+    case "set-sso":
+      return await operations.accessSections.setSso(ADMIN, step);
     case "add-robot":
       return await operations.manageTeamRobots.add(ADMIN, step.name, { kind: "robot", hash: token }, step.within);
     case "grant":

@@ -4,9 +4,11 @@ import { MEMBERS_MAX } from "../api/groups.ts";
 import { grantName } from "../auth/account.ts";
 import type { Access } from "./entries.ts";
 import type { AddRobot } from "./robots.ts";
+import type { SectionChange } from "./sections.ts";
 
 export type AccessChange =
   | AddRobot
+  | SectionChange
   | (GrantJson & { readonly action: "grant" | "revoke" })
   | { readonly action: "add-members" | "remove-members"; readonly group: string; readonly members: string[] }
   | { readonly action: "add-group" | "remove-group"; readonly group: string };

@@ -5,6 +5,7 @@ import { groupIn } from "../auth/group.ts";
 import { type AccessChange, additionsOf, removalsOf } from "./changes.ts";
 import { type Access, accessOf, common, distinct, entriesOf, givesAccess, without } from "./entries.ts";
 import { planRobots, type RecordRobots, type RobotsInput } from "./robots.ts";
+import { comesFirst, planSections, type SectionsInput, type SectionsPlan } from "./sections.ts";
 
 export type PlanInput = {
   /** `undefined` for a file without a name, of which the cluster keeps no record. */
@@ -15,6 +16,7 @@ export type PlanInput = {
   readonly current: Access;
   readonly records: readonly AccessRecordJson[];
   readonly robots: RobotsInput;
+  readonly sections: SectionsInput;
   readonly isPruning: boolean;
   /** The accounts whose grants `--prune` leaves alone. */
   readonly spared: ReadonlySet<string>;
@@ -34,6 +36,7 @@ export type AccessPlan = {
   readonly kept: readonly { readonly file: string; readonly entries: readonly AccessEntry[] }[];
   /** The robots that the file no longer declares. Their accounts stay. */
   readonly takenOut: readonly string[];
+  readonly sections: SectionsPlan;
   /** Whether it removes more than half of the permissions and members that are in force and in the file's record. */
   readonly removesMost: boolean;
 };
@@ -67,10 +70,15 @@ export function planAccess(input: PlanInput): AccessPlan {
   const added = without(listed, inForce);
   const before = recordSteps(name, distinct([...without(listed, own.listed), ...added]), []);
   const after = [...recordSteps(replaces, [], inherited), ...recordSteps(name, added, without(recorded, listed))];
+  const sections = planSections(input, input.sections);
+  const { first = [], last = [] } = Object.groupBy(sections.changes, (change) =>
+    comesFirst(change, input.sections.current) ? "first" : "last",
+  );
   const stillDropped = common(dropped, entriesOf(result)).filter(givesAccess);
   return {
-    changes,
-    steps: [...ofRobots.before, ...before, ...changes, ...after, ...ofRobots.after],
+    changes: [...first, ...changes, ...last],
+    steps: [...first, ...ofRobots.before, ...before, ...changes, ...after, ...ofRobots.after, ...last],
+    sections,
     takenOut: ofRobots.takenOut,
     result,
     prunable: removalsOf(pruned, result),

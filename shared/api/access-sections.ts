@@ -46,6 +46,7 @@ const CHANGE = {
   basedOn: text("The `revision` that the change was planned against. Any other is refused with 409."),
   file: Type.Optional(checkedString(isAccessFileName, ACCESS_FILE_NAME_RULE)),
   force: Type.Optional(flag("Apply the first section although it lacks some of what the nodes' own keys have.")),
+  dryRun: Type.Optional(flag("Only check whether the change would be refused.")),
 };
 
 const SetOidcSchema = strictObject({ ...CHANGE, rules: OIDC_SECTION });

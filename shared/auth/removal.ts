@@ -21,7 +21,7 @@ export const REMOVALS = defineCollection("auth/removals", REMOVAL);
 /** Removed htpasswd lines and OIDC rules, by credential ID. One that is added again gets a new ID. */
 export const RETIRED_CREDENTIALS = defineCollection("auth/retired", Type.Object({}));
 
-/** The names that a member has deleted from its htpasswd file, until `NAME_REMOVALS` has ended their access. */
+/** The names that a member has deleted from its htpasswd file, or an apply from `oidc`, until `NAME_REMOVALS` has ended their access. */
 export const DROPPED_NAMES = defineCollection("auth/dropped-names", Type.Object({}));
 /**
  * Like `REMOVALS`, for a name that no htpasswd file has any more. It ends only what was given to the bare name: nodes

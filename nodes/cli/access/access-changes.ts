@@ -2,7 +2,9 @@
 
 import { type AccessChange, isRemoval } from "../../../shared/access-file/changes.ts";
 import type { DeclaredRobot } from "../../../shared/access-file/robots.ts";
+import { isSectionChange } from "../../../shared/access-file/sections.ts";
 import type { AccessOutcomeJson } from "../../../shared/api/access-outcome.ts";
+import { ACCESS_SECTIONS_API } from "../../../shared/api/access-sections.ts";
 import { ACCOUNTS_API, type GrantJson } from "../../../shared/api/accounts.ts";
 import { GROUPS_API } from "../../../shared/api/groups.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
@@ -21,6 +23,7 @@ export function teamRobotsIn(grants: readonly GrantJson[], { accounts }: AccessS
 }
 
 export function describeChange(change: AccessChange): string {
+  if (isSectionChange(change)) return `~ ${change.action === "set-oidc" ? "oidc" : "sso"}`;
   const sign = isRemoval(change) ? "-" : "+";
   if (change.action === "add-robot") {
     return `+ robot ${change.name}${change.within === undefined ? "" : ` within ${change.within}`}`;
@@ -36,6 +39,14 @@ export async function sendChange(
   change: AccessChange,
   signal: AbortSignal,
 ): Promise<AccessOutcomeJson | undefined> {
+  if (change.action === "set-oidc") {
+    const { action: _, ...json } = change;
+    return await api.request(ACCESS_SECTIONS_API.setOidc, { json }, signal);
+  }
+  if (change.action === "set-sso") {
+    const { action: _, ...json } = change;
+    return await api.request(ACCESS_SECTIONS_API.setSso, { json }, signal);
+  }
   if (change.action === "add-robot") return await addRobot(api, change, signal);
   if ("who" in change) {
     const { action, ...json } = change;

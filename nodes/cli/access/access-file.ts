@@ -1,13 +1,15 @@
-/** The access file: robots, local groups and grants. It has no secrets, and so no users. */
+/** The access file: robots, local groups, grants, OIDC rules and single sign-on. It has no secrets, and so no users. */
 import { basename } from "node:path";
 import { type Static, Type } from "typebox";
-import { Document, visit } from "yaml";
+import { Document, isMap, visit } from "yaml";
 import type { Access } from "../../../shared/access-file/entries.ts";
 import type { AccountJson } from "../../../shared/api/accounts.ts";
 import { ACCESS_FILE_NAME_RULE, isAccessFileName } from "../../../shared/auth/access-file.ts";
 import { ACCOUNT_NAME_RULE, isAccountName } from "../../../shared/auth/account.ts";
 import { PERMISSIONS } from "../../../shared/auth/caller.ts";
 import { JOBS_ROBOT } from "../../../shared/auth/jobs-robot.ts";
+import { OIDC_SECTION } from "../../../shared/auth/oidc-section.ts";
+import { SSO_SECTION, type SsoSection } from "../../../shared/auth/sso-section.ts";
 import { defined } from "../../../shared/defined.ts";
 import { isJsonArray, isJsonObject } from "../../../shared/encoding/json.ts";
 import { repositoryGlobField } from "../../../shared/glob/glob.ts";
@@ -33,21 +35,31 @@ const ACCESS_FILE = closedObject({
   groups: Type.Optional(Type.Record(Type.String(), Type.Array(Type.String()))),
   grants: Type.Optional(Type.Array(GRANT)),
   teamRobots: Type.Optional(Type.Enum(["keep"])),
+  oidc: Type.Optional(OIDC_SECTION),
+  sso: Type.Optional(SSO_SECTION),
 });
-export type AccessFile = Static<typeof ACCESS_FILE>;
+/** `sso: {}` turns single sign-on off. It has a schema of its own, because a union would blur every other message. */
+const WITH_SSO_OFF = closedObject({ ...ACCESS_FILE.properties, sso: closedObject({}) });
+export type AccessFile = Omit<Static<typeof ACCESS_FILE>, "sso"> & { sso?: SsoSection | { issuer?: never } };
 
 /** `allow` may be a list, or `pull,push` as on the command line. */
 export function readAccessFile(source: Uint8Array | string): YamlResult<AccessFile> {
   const document = parseYaml(source);
   if (document.kind === "invalid") return document;
-  const grants = isJsonObject(document.value) ? document.value["grants"] : undefined;
-  for (const grant of isJsonArray(grants) ? grants : []) {
+  const { oidc, sso } = isJsonObject(document.value) ? document.value : {};
+  for (const grant of [document.value, ...(isJsonArray(oidc) ? oidc : [])].flatMap(grantsOf)) {
     if (!isJsonObject(grant) || typeof grant["allow"] !== "string") continue;
     Object.assign(grant, { allow: grant["allow"].split(",").map((word) => word.trim()) });
   }
-  const checked = checkValue(ACCESS_FILE, document.value ?? {});
+  const isSsoOff = isJsonObject(sso) && Object.keys(sso).length === 0;
+  const checked = checkValue(isSsoOff ? WITH_SSO_OFF : ACCESS_FILE, document.value ?? {});
   if (checked.kind === "valid") return { ...document, value: checked.value };
   return { kind: "invalid", mistakes: checked.problems.map(document.locate) };
+}
+
+function grantsOf(holder: unknown): readonly unknown[] {
+  const grants = isJsonObject(holder) ? holder["grants"] : undefined;
+  return isJsonArray(grants) ? grants : [];
 }
 
 /**
@@ -94,7 +106,7 @@ export function formatAccessFile(file: AccessFile): string {
   const document = new Document(file);
   visit(document, {
     Seq: (_key, list) => {
-      if (list !== document.get("grants") && list !== document.get("robots")) list.flow = true;
+      if (!list.items.some(isMap) && !["grants", "robots"].some((key) => list === document.get(key))) list.flow = true;
     },
   });
   return document.toString({ flowCollectionPadding: false });

@@ -48,7 +48,7 @@ export function* outdatedGrants({ grants = [] }: AccessFile, state: AccessState)
 }
 
 /** Whether the caller is an administrator with only these groups and grants. No other account is known to log in. */
-export function keepsCaller({ groups = {}, grants = [] }: AccessFile, state: AccessState): boolean {
+export function keepsCaller({ groups = {}, grants = [] }: AccessFile, state: Omit<AccessState, "sections">): boolean {
   const { caller } = state;
   const isOwnAdmin = ({ who, rights, match }: GrantJson): boolean =>
     who === caller.name && match === "**" && rights.includes("admin");

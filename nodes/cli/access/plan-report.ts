@@ -1,24 +1,37 @@
 /** What `access plan` and `access apply` print of a plan. */
 
 import type { AccessPlan, PlanInput } from "../../../shared/access-file/plan.ts";
+import { isSectionChange } from "../../../shared/access-file/sections.ts";
+import type { SectionsJson } from "../../../shared/api/access-sections.ts";
 import type { AccessEntry } from "../../../shared/auth/access-file.ts";
 import { defined } from "../../../shared/defined.ts";
 import { pluralize } from "../../../shared/format.ts";
 import { formatLines } from "../terminal/table.ts";
 import { describeChange, teamRobotsIn } from "./access-changes.ts";
+import { sectionDetails } from "./access-sections.ts";
 import type { AccessState } from "./access-state.ts";
 
 export type PlanReport = Pick<AccessPlan, "changes" | "prunable" | "kept"> & {
   readonly name?: string;
   /** The robots that the file no longer declares, if there are any. */
   readonly takenOut?: readonly string[];
+  /** What the changes of `oidc` and `sso` do that needs `--force`, if anything. */
+  readonly needsForce?: readonly string[];
   /** With `--prune`, the team robots that keep grants which the file lacks, and those that lose some. */
   readonly teamRobots?: { readonly spared: readonly string[]; readonly cutOff: readonly string[] };
 };
 
 export function reportOf({ name, isPruning, spared }: PlanInput, plan: AccessPlan, state: AccessState): PlanReport {
   const { changes, prunable, kept, result, takenOut } = plan;
-  const report = { ...defined({ name }), changes, prunable, kept, ...(takenOut.length > 0 && { takenOut }) };
+  const { forced } = plan.sections;
+  const report = {
+    ...defined({ name }),
+    changes,
+    prunable,
+    kept,
+    ...(takenOut.length > 0 && { takenOut }),
+    ...(forced.length > 0 && { needsForce: forced }),
+  };
   if (!isPruning) return report;
   const revoked = changes.flatMap((change) => (change.action === "revoke" ? change : []));
   const teamRobots = {
@@ -30,11 +43,16 @@ export function reportOf({ name, isPruning, spared }: PlanInput, plan: AccessPla
 
 /** `isEmpty`: the file lists nothing, as when a former name is retired. The other files are then the ones in use. */
 export function planText(
-  { name, changes, prunable, kept, teamRobots, takenOut = [] }: PlanReport,
+  { name, changes, prunable, kept, teamRobots, takenOut = [], needsForce = [] }: PlanReport,
   isEmpty: boolean,
+  sections: SectionsJson,
 ): string {
   const { spared = [], cutOff = [] } = teamRobots ?? {};
-  const lines = changes.map(describeChange);
+  const lines = changes.flatMap((change) => [
+    describeChange(change),
+    ...(isSectionChange(change) ? sectionDetails(change, sections).map((line) => `    ${line}`) : []),
+  ]);
+  for (const what of needsForce) lines.push(`! only with --force: ${what}`);
   for (const robot of takenOut) {
     lines.push(`! taken out of the file, but the account ${robot} stays; meridian robot rm ${robot} removes it`);
   }

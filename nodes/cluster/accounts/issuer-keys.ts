@@ -153,7 +153,7 @@ export class IssuerKeys {
   async #discover(issuer: string): Promise<string> {
     const { status, json } = await this.#get(`${issuer.replace(/\/$/, "")}/.well-known/openid-configuration`);
     if (status === 401 || status === 403) {
-      throw new Error(`discovery answered ${status}; put the keys into a file, and name it in the rule's jwksFile`);
+      throw new Error(`discovery answered ${status}; put the keys into the rule's jwks`);
     }
     if (status >= 300) throw new Error(`discovery answered ${status}`);
     const { issuer: named, jwks_uri: url } = json;

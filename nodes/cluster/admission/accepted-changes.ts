@@ -10,6 +10,7 @@ import { KNOWN_TOKENS } from "../../../shared/auth/known-tokens.ts";
 import { GROUP_MEMBERS, GROUPS } from "../../../shared/auth/local-group.ts";
 import { DROPPED_NAMES, NAME_REMOVALS, REMOVALS, RETIRED_CREDENTIALS } from "../../../shared/auth/removal.ts";
 import { SECRETS, STOLEN_MACHINES } from "../../../shared/auth/secret.ts";
+import { SECTIONS } from "../../../shared/auth/sections.ts";
 import { TEAM_ROBOTS } from "../../../shared/auth/team-robot.ts";
 import { ADMISSIONS, DOMAINS, type Evictions } from "../../../shared/auth/trust-domain.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
@@ -74,6 +75,7 @@ const AUDITED_ACTIONS = new Set(
     FILE_RENAMES,
     FILE_ROBOTS,
     SECRETS,
+    SECTIONS,
   ].flatMap(({ name }) => [`${name}.set`, `${name}.delete`]),
 );
 

@@ -72,7 +72,7 @@ export class AccessSections {
   }
 
   /** Durable when it resolves. @throws {RegistryError} */
-  async setOidc(actor: string, { basedOn, file, force, rules: written }: SetOidcJson): Promise<void> {
+  async setOidc(actor: string, { basedOn, file, force, dryRun, rules: written }: SetOidcJson): Promise<void> {
     const { metadata, accounts } = this.#deps;
     const [problem] = oidcProblems(written);
     if (problem !== undefined) {
@@ -88,6 +88,7 @@ export class AccessSections {
       const inForce = credentials.flatMap(({ id, oidc }) => (oidc === undefined ? [] : { id, oidc }));
       const ids = credentialIdsOf(rules, inForce, basedOn);
       const sharedNames = this.#sharedNames(names);
+      if (dryRun === true) return;
       await transaction.putDocument(SECTIONS, "oidc", { ...defined({ file }), content: rules, ids, sharedNames });
       for (const name of ruleNames.difference(names)) await transaction.putDocument(DROPPED_NAMES, name, {});
       const detail = `rules: ${rules.length}${changedNames("added", names, ruleNames)}${changedNames("removed", ruleNames, names)}`;
@@ -96,7 +97,7 @@ export class AccessSections {
   }
 
   /** Durable when it resolves. @throws {RegistryError} */
-  async setSso(actor: string, { basedOn, file, force, settings }: SetSsoJson): Promise<void> {
+  async setSso(actor: string, { basedOn, file, force, dryRun, settings }: SetSsoJson): Promise<void> {
     const { metadata, accounts, secrets } = this.#deps;
     await metadata.transact(actor, async (transaction) => {
       await this.#expectApplicable(transaction, "sso", basedOn);
@@ -109,6 +110,7 @@ export class AccessSections {
           "first run meridian secret set NAME",
         );
       }
+      if (dryRun === true) return;
       await transaction.putDocument(SECTIONS, "sso", defined({ file, content: settings }));
       const detail =
         settings === undefined ? "off" : `${settings.issuer}, require: ${JSON.stringify(settings.require ?? {})}`;

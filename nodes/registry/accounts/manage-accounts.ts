@@ -122,9 +122,8 @@ export class ManageAccounts {
 
 function expectKind(name: string, kind: AccountKind | undefined, expected: AccountKind): void {
   if (kind === undefined) throw unknownAccount(name);
-  if (kind === "htpasswd" || kind === "oidc") {
-    throw conflict(`${name} comes from a node's configuration (${kind}); change it there`);
-  }
+  if (kind === "htpasswd") throw conflict(`${name} comes from a node's configuration (${kind}); change it there`);
+  if (kind === "oidc") throw conflict(`${name} comes from an OIDC rule; change that in the access file`);
   if (kind !== expected) throw conflict(`${name} is a ${kind}, not a ${expected}`, `see meridian ${kind} --help`);
 }
 

@@ -1,5 +1,5 @@
 /**
- * Ends the grants and groups of a name that no member's htpasswd file has any more, so that the next user of that name
+ * Ends the grants and groups of a name that an htpasswd file or the `oidc` section has dropped, so that the next user of that name
  * inherits nothing. It waits first, because a file is empty for a moment while it is rewritten, and a line may be
  * moving from one node to another. Every member watches, because the one that dropped the name may stop.
  */
@@ -82,7 +82,7 @@ export class UnlistedNames implements Worker {
         for (const group of rights.groupsOf(name)) {
           await transaction.deleteDocument(GROUP_MEMBERS, groupMemberName(group, name));
         }
-        const detail = "no htpasswd file has this name any more";
+        const detail = "no htpasswd file or OIDC rule has this name any more";
         await accounts.auditLog.append(transaction, { action: "user.remove", subject: name, detail });
       }
     });

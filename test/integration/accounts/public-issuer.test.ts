@@ -23,8 +23,8 @@ await writeFile(jwksFile, JSON.stringify({ keys: [publicKey.export({ format: "jw
 const OWNED = { issuer, audience, jwksFile, claims: { repository: "acme/*" }, name: "acme-ci" };
 const OWNERLESS = { ...OWNED, claims: { ref: "refs/heads/main" }, name: "any-ci" };
 
-async function accountOf(node: SecuredNode, repository: string): Promise<unknown> {
-  const claims = { iss: issuer, aud: audience, exp: Date.now() / 1000 + 600, repository, ref: "refs/heads/main" };
+async function accountOf(node: SecuredNode, repository: string, ref = "refs/heads/main"): Promise<unknown> {
+  const claims = { iss: issuer, aud: audience, exp: Date.now() / 1000 + 600, repository, ref };
   const signed = [{ alg: "EdDSA" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"));
   const token = [...signed, sign(null, Buffer.from(signed.join(".")), privateKey).toString("base64url")].join(".");
   const reply = await node.as(basic(repository, token)).api("GET", "whoami");
@@ -50,15 +50,16 @@ test("config check refuses a rule that names no owner, with its line", async () 
   expect(await check([OWNED])).toMatchObject({ exitCode: 0, err: "" });
 });
 
-test("every member ignores such a rule and alerts, and the other rules work", async () => {
+test("at every member such a rule denies what it matches and alerts, and the other rules work", async () => {
   await using eu = await startSecuredNode({ auth: { oidc: [OWNERLESS, OWNED] } });
   const root = await eu.robot("root", "admin **");
   await using ap = await startSecuredNode({ seed: eu });
-  await eventually(async () => (await accountOf(ap, "acme/api")) !== 401);
+  await eventually(async () => (await accountOf(ap, "acme/api", "refs/tags/v1")) !== 401);
 
   for (const node of [eu, ap]) {
     expect(await accountOf(node, "mallory/api")).toBe(401);
-    expect(await accountOf(node, "acme/api")).toBe("acme-ci");
+    expect(await accountOf(node, "acme/api")).toBe(401);
+    expect(await accountOf(node, "acme/api", "refs/tags/v1")).toBe("acme-ci");
     expect(await alertsFor(node.as(root.authorization))).toMatchObject([
       { summary: "the OIDC rule any-ci is ignored" },
     ]);

@@ -5,17 +5,19 @@ import { Option } from "commander";
 import { isRemoval } from "../../../../shared/access-file/changes.ts";
 import type { Access } from "../../../../shared/access-file/entries.ts";
 import { entriesOf } from "../../../../shared/access-file/entries.ts";
-import { type AccessStep, planAccess } from "../../../../shared/access-file/plan.ts";
+import { type AccessPlan, type AccessStep, planAccess } from "../../../../shared/access-file/plan.ts";
 import type { RobotsInput } from "../../../../shared/access-file/robots.ts";
+import { isSectionChange } from "../../../../shared/access-file/sections.ts";
 import { ACCESS_FILES_API, joinRecord } from "../../../../shared/api/access-files.ts";
 import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
 import { grantWarnings } from "../../../../shared/auth/grant-warnings.ts";
+import { SECTION_NAMES } from "../../../../shared/auth/sections.ts";
 import { defined } from "../../../../shared/defined.ts";
 import { pluralize, safeText } from "../../../../shared/format.ts";
 import { unconfirmedWarnings } from "../../../../shared/status/unconfirmed-text.ts";
 import { PROBLEMS_MAX } from "../../../../shared/yaml/check-value.ts";
 import { type Diagnostic, formatDiagnostic, type Problem } from "../../../../shared/yaml/problem.ts";
-import { sparedRobots } from "../../access/access-changes.ts";
+import { sendChange, sparedRobots } from "../../access/access-changes.ts";
 import {
   type AccessFile,
   accessFileOf,
@@ -25,6 +27,7 @@ import {
   readAccessFile,
   robotsOf,
 } from "../../access/access-file.ts";
+import { exportedSections, locksOut, ruleProblems, sectionsIn, withRules } from "../../access/access-sections.ts";
 import { type AccessState, readAccessState } from "../../access/access-state.ts";
 import { accessProblems, keepsCaller, outdatedGrants, unknownGroups } from "../../access/check-access.ts";
 import { leftBehind, robotProblems, withDeclaredRobots } from "../../access/check-robots.ts";
@@ -46,7 +49,7 @@ import { apiCommand } from "./api-command.ts";
 
 const PRUNE_HELP = "also remove the groups, members and grants that the file never listed, or that another file lists";
 
-type Options = ServerOptions & IdentityOptions & { readonly prune?: true; readonly yes?: true };
+type Options = ServerOptions & IdentityOptions & { readonly prune?: true; readonly force?: true; readonly yes?: true };
 type Plan = {
   readonly value: PlanReport;
   readonly text: string;
@@ -54,13 +57,18 @@ type Plan = {
 };
 
 export function defineFileCommands(access: CliCommand, session: Session): void {
-  apiCommand(access, "export", "Print the robots, the local groups and all grants as an access file.").action(
-    async (options: Options) => {
-      const state = await readAccessState(await findServer(options, session), session.signal);
-      const value = { ...robotsOf(state.accounts.values()), ...accessFileOf(state) };
-      await printResult(session, options.format, { value, text: formatAccessFile(value) });
-    },
-  );
+  apiCommand(
+    access,
+    "export",
+    "Print the robots, the local groups, all grants, and the oidc and sso sections as an access file.",
+  ).action(async (options: Options) => {
+    const state = await readAccessState(await findServer(options, session), session.signal);
+    const value = { ...robotsOf(state.accounts.values()), ...accessFileOf(state), ...exportedSections(state.sections) };
+    for (const name of SECTION_NAMES.filter((one) => state.sections[one].versions.length > 1)) {
+      warn(session, `${name} has concurrent versions, of which this is the latest; it may admit more than they all do`);
+    }
+    await printResult(session, options.format, { value, text: formatAccessFile(value) });
+  });
 
   withFileOptions(apiCommand(access, "plan <file>", "Show what applying an access file would change."))
     .addOption(exitCodeOption())
@@ -82,6 +90,10 @@ export function defineFileCommands(access: CliCommand, session: Session): void {
 function withFileOptions(command: CliCommand): CliCommand {
   return command
     .option("--prune", PRUNE_HELP)
+    .option(
+      "--force",
+      "apply oidc or sso although it drops some of the nodes' own keys, or another file has applied it",
+    )
     .option("--replaces <old>", "the file's former name: also revoke what only that one listed")
     .addOption(
       new Option("--new", "this is another file than those with which it shares entries").conflicts("replaces"),
@@ -98,6 +110,15 @@ async function applyFile(file: string, options: Options, session: Session): Prom
     throw new CliError({ exitCode: EXIT.denied, what, hint: "meridian access plan needs only view on **" });
   }
   const { value, text, steps } = await planFile(api, file, options, session);
+  if (value.needsForce !== undefined && options.force !== true) {
+    const what = ["this needs --force; nothing was changed", ...value.needsForce.map((one) => `it ${safeText(one)}`)];
+    const hint = "meridian config migrate prints the nodes' keys as sections; --replaces OLD continues a renamed file";
+    throw new CliError({ exitCode: EXIT.conflict, what: what.join("\n"), hint });
+  }
+  // A section that the cluster refuses must not leave the file half applied.
+  for (const change of value.changes.filter(isSectionChange)) {
+    await sendChange(api, { ...change, dryRun: true }, session.signal);
+  }
   const count = pluralize(value.changes.length, "change");
   const isConfirmed = options.yes === true || value.changes.length === 0;
   const showsPlan = options.quiet !== true || willAsk(session, isConfirmed);
@@ -122,7 +143,7 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
   if (document.kind === "invalid") throw invalidFile(source, document.mistakes);
   const { value: file, locate } = document;
   // A command that failed earlier in a pipeline must not remove every grant.
-  if (file.groups === undefined && file.grants === undefined && file.robots === undefined) {
+  if ([file.groups, file.grants, file.robots, file.oidc, file.sso].every((key) => key === undefined)) {
     const what = Object.keys(file).length === 0 ? "is empty" : "has neither groups nor grants";
     throw refusal(`${source} ${what}`, "to have no grants, write grants: []");
   }
@@ -132,8 +153,10 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
     if (mistakes.length > 0) throw invalidFile(source, mistakes);
   };
   const current = await readAccessState(api, session.signal);
-  expectNone(robotProblems(file, current));
-  const state = withDeclaredRobots(file, current);
+  expectNone(ruleProblems(file, current));
+  const withOwnRules = withRules(file.oidc, current);
+  expectNone(robotProblems(file, withOwnRules));
+  const state = withDeclaredRobots(file, withOwnRules);
   const isPruning = options.prune === true;
   expectNone(accessProblems(file, state, isPruning));
 
@@ -149,12 +172,38 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
     current,
     records,
     robots,
+    sections: { wanted: sectionsIn(file), current: current.sections, isForced: options.force === true },
     isPruning,
     spared: sparedRobots(file, state),
   };
   expectKnownIdentity(source, input, options);
   const plan = planAccess(input);
   expectNone(leftBehind(file, plan.takenOut));
+  expectIntended(source, { file, name, isPruning, plan, state: current });
+
+  const warnings = await warningsOf(api, { file, state, result: plan.result }, session.signal);
+  for (const problem of warnings) warn(session, safeText(formatDiagnostic(source, locate(problem))));
+  const value = reportOf(input, plan, state);
+  const steps = [...plan.steps, ...renameSteps(recorded, options)];
+  return { value, text: planText(value, entriesOf(input.wanted).length === 0, current.sections), steps };
+}
+
+type Planned = {
+  readonly file: AccessFile;
+  readonly name: string | undefined;
+  readonly isPruning: boolean;
+  readonly plan: AccessPlan;
+  readonly state: AccessState;
+};
+
+/** @throws {CliError} if the plan takes away what the caller hardly meant to. */
+function expectIntended(source: string, { file, name, isPruning, plan, state }: Planned): void {
+  if (state.caller.admin && plan.sections.changes.some((change) => locksOut(change, state))) {
+    throw refusal(
+      `${source} would end your own way to log in, ${safeText(state.caller.name)}, and you may be the last administrator`,
+      "apply the file as an administrator who stays",
+    );
+  }
   if (state.caller.admin && plan.changes.some(isRemoval) && !keepsCaller(accessFileOf(plan.result), state)) {
     throw refusal(
       `${source} would take admin on ** from you, ${safeText(state.caller.name)}, and you may be the last administrator`,
@@ -162,19 +211,14 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
     );
   }
   // Two teams may each have an access.yaml. With --prune, the caller has said that this file is the only one.
-  if (file.name === undefined && !isPruning && plan.removesMost) {
+  if (file.name === undefined && !isPruning && (plan.removesMost || plan.sections.takenOut.length > 0)) {
+    const what = plan.removesMost ? "most of what" : `the ${plan.sections.takenOut.join(" and ")} that`;
     const known = safeText(JSON.stringify(name));
     throw refusal(
-      `${source} has no name, and would remove most of what the file ${known} gave`,
+      `${source} has no name, and would remove ${what} the file ${known} gave`,
       `if this is that file, confirm it with the line name: ${known}; otherwise give it another name`,
     );
   }
-
-  const warnings = await warningsOf(api, { file, state, result: plan.result }, session.signal);
-  for (const problem of warnings) warn(session, safeText(formatDiagnostic(source, locate(problem))));
-  const value = reportOf(input, plan, state);
-  const steps = [...plan.steps, ...renameSteps(recorded, options)];
-  return { value, text: planText(value, entriesOf(input.wanted).length === 0), steps };
 }
 
 async function readRobots(
