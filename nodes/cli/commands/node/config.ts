@@ -9,6 +9,7 @@ import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { defineBalancer } from "./config-balancer.ts";
 import { defineClient } from "./config-client.ts";
+import { defineMigrate } from "./config-migrate.ts";
 
 export function define(program: Command, session: Session): void {
   const config = program
@@ -18,6 +19,7 @@ export function define(program: Command, session: Session): void {
   defineCheck(config, session);
   defineSchema(config, session);
   definePrint(config, session);
+  defineMigrate(config, session);
   defineClient(config, session);
   defineBalancer(config, session);
 }
