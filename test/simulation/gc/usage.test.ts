@@ -65,14 +65,15 @@ test("a count that fails says so", async () => {
   expect(await usageOf(cluster)).toEqual([{ node: "eu-1", note: "its count failed; see its log" }]);
 });
 
-test("a slow count of prefixes is reused, but not once the caller has lost one of its repositories", async () => {
+test("a slow count of prefixes is reused, but not for another caller, or one that has lost a repository", async () => {
   const { world, metadata, timers } = await StoredNode.started();
   let nowMs = 0;
   // Each reading is a second later, so that every count is slow.
   const clock = { wallMs: () => 0, monotonicMs: () => (nowMs += 1_000) };
   const usage = new PrefixUsage({ clock, timers, metadata, workers: { signal: SIGNAL } });
+  let identity = "ci";
   const prefixesFor = async (...permitted: string[]) => {
-    const caller = { identity: "ci", mayList: (name: string) => permitted.includes(name) };
+    const caller = { identity, mayList: (name: string) => permitted.includes(name) };
     const names = permitted.map((name) => parseRepositoryName(name));
     const totals = await world.run(usage.read(names, compileGlob("**"), caller));
     return totals?.prefixes.map(({ prefix }) => prefix);
@@ -81,4 +82,6 @@ test("a slow count of prefixes is reused, but not once the caller has lost one o
   expect(await prefixesFor("a/app", "b/app")).toEqual(["a", "b"]);
   expect(await prefixesFor("a/app", "b/app", "c/app")).toEqual(["a", "b"]);
   expect(await prefixesFor("a/app")).toEqual(["a"]);
+  identity = "ci of another repository";
+  expect(await prefixesFor("a/app", "b/app")).toEqual(["a", "b"]);
 });
