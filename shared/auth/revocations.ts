@@ -14,6 +14,8 @@ export type Revocation =
   | { readonly kind: "secrets" | "team-secrets"; readonly name: string; readonly kept: readonly AccountSecret[] }
   /** Ends the htpasswd users, OIDC rules, issuers' keys and Jobs' token of the member `name` but those in `kept`. */
   | { readonly kind: "providers"; readonly name: string; readonly kept: Providers }
+  /** The `oidc` or `sso` section admits only those whom `content` admits too. Without it, nobody. */
+  | { readonly kind: "section"; readonly name: string; readonly content?: unknown }
   /** The eviction count of the node `name`. */
   | { readonly kind: "eviction"; readonly name: string; readonly count: number };
 

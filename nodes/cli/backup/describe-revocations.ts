@@ -9,7 +9,10 @@ export function describeRevocations({ changes }: Revocations, hasOtherMembers: b
     ...new Set(changes.flatMap(({ kind, name }) => (kinds.includes(kind) ? name.replace(/ .*/, "") : []))),
   ];
   const accounts = namesOf("secrets", "team-secrets");
+  const sections = namesOf("section");
   const lines = [
+    sections.length > 0 &&
+      `later snapshots have changed ${sections.join(" and ")}, so only those whom every version admits can log in; apply the access file again`,
     accounts.length > 0 &&
       `the passwords and tokens that later snapshots have replaced stay revoked; run meridian user passwd or meridian robot renew for: ${accounts.join(", ")}`,
     accounts.includes(ADMIN) &&

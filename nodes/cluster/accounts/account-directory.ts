@@ -32,7 +32,7 @@ import {
   type RulesInForce,
   type UnusableRule,
 } from "../../../shared/auth/oidc-in-force.ts";
-import { type IssuerKey, rulesIn, storedOidc } from "../../../shared/auth/oidc-rule.ts";
+import type { IssuerKey } from "../../../shared/auth/oidc-rule.ts";
 import { passwordFileId, passwordFileRecord } from "../../../shared/auth/password-file.ts";
 import { Permissions } from "../../../shared/auth/permissions.ts";
 import { mergeSsoUser, PEOPLE, type Person } from "../../../shared/auth/person.ts";
@@ -60,6 +60,7 @@ import { type StoredTeamRobot, TEAM_ROBOTS, type TeamRobot, teamRobotIn } from "
 import { ADMISSIONS, type Admitted, admittedOps } from "../../../shared/auth/trust-domain.ts";
 import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
+import { rulesIn, storedOidc } from "../../../shared/config/superseded/published-oidc.ts";
 import { publishedSso } from "../../../shared/config/superseded/sso.ts";
 import { type ClusterDocument, type DocumentVersion, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
@@ -225,6 +226,12 @@ export class AccountDirectory {
         for (const name of names) for (const { dot } of view.get(name)?.versions ?? []) listener(dot);
       });
     }
+  }
+
+  onRulesApplied(listener: () => void): void {
+    this.#views.sections.onChange((names) => {
+      if (names.has("oidc")) listener();
+    });
   }
 
   /** Reports that `current` may have changed, for any reason. */

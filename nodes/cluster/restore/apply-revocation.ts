@@ -20,6 +20,7 @@ import { IN_USE_ACCOUNTS } from "../../../shared/crdt/in-use.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import type { Random } from "../../ports/random.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
+import { limitSection } from "./limit-section.ts";
 
 const DELETABLE: readonly Collection<unknown>[] = [ACCOUNTS, TEAM_ROBOTS, GRANTS, GROUP_MEMBERS, IN_USE_ACCOUNTS];
 
@@ -51,6 +52,8 @@ export async function applyRevocation(transaction: Transaction, change: Revocati
       const { value } = await transaction.document(PROVIDERS, name);
       return value && (await transaction.putDocument(PROVIDERS, name, sharedProviders(value, change.kept)));
     }
+    case "section":
+      return await limitSection(transaction, name, change.content);
     case "eviction":
       // The new signing key carries these.
       return;

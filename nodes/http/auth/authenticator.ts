@@ -34,7 +34,7 @@ export class Authenticator {
   readonly anonymous: Principal;
   readonly #deps: AuthenticatorDeps;
   readonly #throttle: LoginThrottle;
-  readonly #byConnection = new WeakMap<Socket, { header: string; address: string | undefined; principal: Principal }>();
+  #byConnection = new WeakMap<Socket, { header: string; address: string | undefined; principal: Principal }>();
   /** Both maps are keyed by a hash of client and credentials. */
   readonly #verified = new LRUCache<string, Principal>({ max: 10_000 });
   readonly #verifying = new Map<string, Promise<Login | AuthFailure>>();
@@ -44,6 +44,11 @@ export class Authenticator {
     this.#deps = deps;
     this.anonymous = new Principal(deps, undefined);
     this.#throttle = new LoginThrottle(deps.timers);
+    // With other rules, an OIDC token may be another account's or have other grants, even if its own rule has stayed.
+    deps.accounts.directory.onRulesApplied(() => {
+      this.#verified.clear();
+      this.#byConnection = new WeakMap();
+    });
   }
 
   /** Returns the caller synchronously if it is anonymous, or this connection last sent the same valid credentials. */

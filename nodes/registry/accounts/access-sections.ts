@@ -1,10 +1,8 @@
 /** Reads and replaces the `oidc` and `sso` sections: see `shared/auth/sections.ts`. */
-import { isDeepStrictEqual } from "node:util";
 import type { SectionsJson, SetOidcJson, SetSsoJson } from "../../../shared/api/access-sections.ts";
 import { ADMIN } from "../../../shared/auth/account.ts";
 import { JOBS_ROBOT } from "../../../shared/auth/jobs-robot.ts";
 import { credentialIdsOf, fingerprintOf } from "../../../shared/auth/oidc-in-force.ts";
-import { rulesIn } from "../../../shared/auth/oidc-rule.ts";
 import {
   OIDC_SECTION_RULE,
   type OidcSectionRule,
@@ -12,10 +10,11 @@ import {
   withPublicKeys,
 } from "../../../shared/auth/oidc-section.ts";
 import { DROPPED_NAMES } from "../../../shared/auth/removal.ts";
-import { type AppliedSection, SECTIONS, type SectionName } from "../../../shared/auth/sections.ts";
+import { type AppliedSection, distinctContents, SECTIONS, type SectionName } from "../../../shared/auth/sections.ts";
 import { ssoSectionIn } from "../../../shared/auth/sso-section.ts";
 import { droppedRules, droppedSso } from "../../../shared/config/superseded/dropped.ts";
 import { sectionRuleOf } from "../../../shared/config/superseded/oidc.ts";
+import { rulesIn } from "../../../shared/config/superseded/published-oidc.ts";
 import { defined } from "../../../shared/defined.ts";
 import { isJsonArray } from "../../../shared/encoding/json.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -145,12 +144,6 @@ export class AccessSections {
 
 function originOf(section: AppliedSection | undefined): { revision: string; file?: string } {
   return { revision: section?.revision ?? "", ...defined({ file: section?.versions[0]?.file }) };
-}
-
-/** Both sides of a partition may have applied the same file. */
-export function distinctContents(section: AppliedSection | undefined): readonly unknown[] {
-  const all = section?.versions.map(({ content }) => content) ?? [];
-  return all.filter((content, at) => all.findIndex((other) => isDeepStrictEqual(other, content)) === at);
 }
 
 function readableRules(content: unknown): OidcSectionRule[] {

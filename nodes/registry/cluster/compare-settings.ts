@@ -5,9 +5,16 @@ import { settingsDifferences } from "../../../shared/config/region-settings.ts";
 import type { MemberDescription } from "./describe-members.ts";
 
 /** Returns the differences within each region. Every node that reaches all members gives the same result. */
-export function compareSettings(members: readonly MemberDescription[]): SettingsDifferenceJson[] {
+export function compareSettings(
+  members: readonly MemberDescription[],
+  isIgnored: (key: string) => boolean,
+): SettingsDifferenceJson[] {
   const regions = new Set(members.flatMap(({ region }) => region ?? []));
-  return [...regions].toSorted().flatMap((region) => settingsDifferences(settingsIn(region, members)));
+  return [...regions]
+    .toSorted()
+    .flatMap((region) => settingsDifferences(settingsIn(region, members)))
+    .map((difference) => ({ ...difference, keys: difference.keys.filter((key) => !isIgnored(key)) }))
+    .filter(({ keys }) => keys.length > 0);
 }
 
 /** Returns each member of `region` once, by name. The result holds fingerprints, so only a member may see it. */

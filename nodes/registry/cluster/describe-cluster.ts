@@ -7,6 +7,7 @@ import type { WorkerJson } from "../../../shared/api/workers.ts";
 import { type Caller, maySeeNames } from "../../../shared/auth/caller.ts";
 import type { Bound } from "../../../shared/bind.ts";
 import { defined } from "../../../shared/defined.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { unhealthyEdgesOf } from "../../../shared/status/edges.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Copies } from "../../cluster/census/copies.ts";
@@ -41,6 +42,8 @@ import type { ManageDrills } from "./manage-drills.ts";
 import { memberJson } from "./member-json.ts";
 import type { RefusedPulls } from "./refused-pulls.ts";
 import type { ReleaseOrigin } from "./release-origin.ts";
+import { sectionAlerts } from "./section-alerts.ts";
+import { isIgnoredKey, supersededKeyAlerts } from "./superseded-key-alerts.ts";
 import { syncAlerts } from "./sync-alerts.ts";
 
 type Deps = {
@@ -61,6 +64,7 @@ type Deps = {
   readonly listUnapplied: Bound<typeof listUnapplied>;
   readonly manageDrills: Pick<ManageDrills, "running">;
   readonly manageTeamRobots: Pick<ManageTeamRobots, "manages">;
+  readonly policy: Pick<PolicyView, "hasHadWebhooks">;
   readonly policyAlerts: PolicyAlerts;
   readonly policyHistory: Pick<PolicyHistory, "state">;
   readonly pushedImages: Pick<PushedImages, "list">;
@@ -103,6 +107,8 @@ export async function describeCluster(
     ...policyAlerts.failingWriteConcerns(isViewer),
     ...deps.endingExceptions.alerts(caller),
     ...ignoredRuleAlerts(deps.accounts.directory.current.unusableRules, isViewer),
+    ...sectionAlerts(deps.accounts.directory),
+    ...supersededKeyAlerts(deps, members),
     ...secretAlerts(deps.secrets.list(), isViewer),
     ...syncAlerts(deps.describeSync.rulesIn(members.flatMap(({ report }) => report ?? [])), caller),
   ];
@@ -121,7 +127,7 @@ export async function describeCluster(
       inUseProblems: unlessEmpty(deps.describeInUse.problems(viewer)),
       retentionPauses: unlessEmpty(deps.retention.pauses.list()),
       nearlyFullQuotas: unlessEmpty(nearlyFullQuotas),
-      settingsDifferences: unlessEmpty(compareSettings(members)),
+      settingsDifferences: unlessEmpty(compareSettings(members, (key) => isIgnoredKey(deps, key))),
       unhealthyEdges: isViewer ? unlessEmpty(unhealthyEdgesOf(deps.knownEdges())) : undefined,
       refusedPulls: unlessEmpty(refusedPulls),
       pushedBelowUpstreams: unlessEmpty(pushedBelowUpstreams),

@@ -9,12 +9,14 @@ import { StartError } from "../start-error.ts";
 const RELOAD_MS = 2_000;
 
 /**
- * Loads the JWKS files of the OIDC rules, and reloads them periodically. If a reload fails, the previous keys stay in
+ * Loads the JWKS files of the OIDC rules, and reloads them until the cluster has an `oidc` section. If a reload fails, the previous keys stay in
  * use. The reload worker reports a failure then, and also when keys are skipped. @throws {StartError} when a file is
  * unreadable or not a key set at the start.
  */
 export async function loadJwksFiles(config: NodeConfig, { operations, workers }: Node): Promise<void> {
   const { directory } = operations.accounts;
+  const isIgnored = (): boolean => directory.section("oidc") !== undefined;
+  if (isIgnored()) return;
   for (const [index, file] of jwksFilesOf(config).entries()) {
     directory.setIssuerKeys(file, await readJwksAtStart(file));
     const load = async (): Promise<readonly string[]> => {
@@ -26,6 +28,7 @@ export async function loadJwksFiles(config: NodeConfig, { operations, workers }:
       name: `jwks-file-${index + 1}`,
       retryMs: () => RELOAD_MS,
       work: async () => {
+        if (isIgnored()) return;
         const problems = await load().catch((cause: unknown) => {
           throw new Error(`cannot reload ${file}, so its last keys stay: ${messageOf(cause)}`);
         });

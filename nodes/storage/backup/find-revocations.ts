@@ -24,6 +24,7 @@ import { PEOPLE } from "../../../shared/auth/person.ts";
 import { REMOVALS, valuesInForce } from "../../../shared/auth/removal.ts";
 import type { Revocation, Revocations } from "../../../shared/auth/revocations.ts";
 import { secretsOf } from "../../../shared/auth/robot-tokens.ts";
+import { appliedSection, distinctContents, SECTIONS } from "../../../shared/auth/sections.ts";
 import { TEAM_ROBOTS } from "../../../shared/auth/team-robot.ts";
 import { isEvicted, type MemberUpdate } from "../../../shared/cluster/member.ts";
 import { type ClusterDocument, type Collection, hasLiveVersion } from "../../../shared/crdt/document.ts";
@@ -60,6 +61,8 @@ export async function findRevocations(
     const pair = { earlier, later, seen: VersionVector.from(origins) };
     const excludes = await removedMachines(later);
     const found = [
+      // Sections come first: they take over the rules that the nodes have deleted from their files since.
+      ...(await Array.fromAsync(sectionRevocations(later, own))),
       ...(await Array.fromAsync(accountRevocations(pair))),
       ...(await Array.fromAsync(permissionRevocations(pair))),
       ...laterEvictions(known, excludes).map(([name, count]) => ({ kind: "eviction", name, count }) as const),
@@ -102,6 +105,14 @@ function laterEvictions(earlier: KeyExclusions, later: KeyExclusions): readonly 
   return Object.entries(later.evictions).filter(
     ([node, evictions]) => isEvicted({ evictions }) && evictions > (earlier.evictions[node] ?? 0),
   );
+}
+
+/** Yields the versions of `oidc` and `sso` that the earlier snapshot, which has the ops `own`, has not seen. */
+async function* sectionRevocations(later: MetadataReader, own: VersionVector): AsyncGenerator<Revocation, void> {
+  for await (const { name, versions } of later.documents(SECTIONS)) {
+    const unseen = appliedSection(versions.filter(({ dot }) => !own.includes(dot)));
+    for (const content of distinctContents(unseen)) yield { kind: "section", name, content };
+  }
 }
 
 async function* accountRevocations(pair: Pair): AsyncGenerator<Revocation, void> {

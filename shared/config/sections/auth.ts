@@ -58,10 +58,16 @@ export const AUTH = section({
       (auth.adminPasswordFile ?? auth.initialPasswordFile ?? auth.htpasswdFile ?? auth.sso) !== undefined ||
       (auth.oidc ?? []).length > 0;
     if (!isOn && (auth.admins ?? []).length > 0) {
-      report({ path: ["auth", "admins"], message: "needs adminPasswordFile, htpasswdFile or oidc beside it" });
+      report({
+        path: ["auth", "admins"],
+        message: "needs adminPasswordFile, htpasswdFile or required: true beside it",
+      });
     }
     if (!isOn && auth.jobsTokenFile !== undefined) {
-      report({ path: ["auth", "jobsTokenFile"], message: "needs adminPasswordFile, htpasswdFile or oidc beside it" });
+      report({
+        path: ["auth", "jobsTokenFile"],
+        message: "needs adminPasswordFile, htpasswdFile or required: true beside it",
+      });
     }
     return { auth: isOn ? auth : undefined };
   },
