@@ -267,6 +267,7 @@ export class Accounts {
     if (this.phase !== "ready") return;
     await this.signingKeys.rotateIfExposed();
     await this.#publishProviders();
+    if (this.auditLog.isWritable) await this.personLogins.recordAdmissions();
     await this.failedLogins.writeIfDue();
     const { overflow } = this.directory;
     if (overflow !== undefined) throw new Error(`${overflow}, so additions hold only at this node`);

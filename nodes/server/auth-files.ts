@@ -2,14 +2,10 @@ import { argon2Sync } from "node:crypto";
 import { existsSync } from "node:fs";
 import { type Htpasswd, parseHtpasswd } from "../../shared/auth/htpasswd.ts";
 import { isLongEnough, NEW_PASSWORD_RULE } from "../../shared/auth/new-password.ts";
-import { SSO_DEFAULTS } from "../../shared/auth/sso-section.ts";
-import { advertisedBy, type NodeConfig } from "../../shared/config/config.ts";
-import { invariant } from "../../shared/invariant.ts";
+import type { NodeConfig } from "../../shared/config/config.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
-import { parseDuration } from "../../shared/units.ts";
 import type { Accounts } from "../cluster/accounts.ts";
 import { PasswordHasher } from "../http/auth/password-hasher.ts";
-import type { SsoSettings } from "../http/sso/settings.ts";
 import {
   decodeSecret,
   describeHiddenCharacters,
@@ -17,7 +13,6 @@ import {
   readSecretFile,
   readTextFile,
 } from "../platform/files/secret-file.ts";
-import type { HttpFetch } from "../ports/http-fetch.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { jobsTokenLoader } from "./jobs-token.ts";
 import { StartError } from "./start-error.ts";
@@ -112,31 +107,8 @@ export async function readAuthFiles({ auth }: NodeConfig, log: Telemetry["log"])
   return { adminPassword, htpasswdText, users, isBroken: htpasswdFile === undefined ? undefined : isBroken };
 }
 
-/** @throws {StartError} */
-export async function readSsoSecret({ auth }: NodeConfig): Promise<string | undefined> {
-  const file = auth?.sso?.clientSecretFile;
-  return file === undefined ? undefined : await readSecret("sso.clientSecretFile", file);
-}
-
-/** Does not contact the provider. @throws {StartError} when the secret is unusable. */
-export async function loadSso(config: NodeConfig, httpFetch: HttpFetch): Promise<SsoSettings | undefined> {
-  if (config.auth?.sso === undefined) return undefined;
-  const { clientSecretFile: _, session, consoleUrls, scopes, ...client } = { ...SSO_DEFAULTS, ...config.auth.sso };
-  const sessionMs = parseDuration(session);
-  invariant(sessionMs !== undefined, "the configuration was checked");
-  const clientSecret = await readSsoSecret(config);
-  const urls = consoleUrls ?? [config.advertise.shared ?? [], advertisedBy(config, config.listen).registry].flat();
-  return {
-    ...client,
-    clientSecret,
-    scopes,
-    sessionMs,
-    consoleOrigins: urls.map((url) => new URL(url).origin),
-    httpFetch,
-  };
-}
-
-async function readSecret(key: string, file: string): Promise<string> {
+/** Reads the file that `auth.KEY` names. @throws {StartError} */
+export async function readSecret(key: string, file: string): Promise<string> {
   const secret = decodeSecret(await withKey(key, readSecretFile(file)));
   if (secret === undefined) throw unusableFileError(key, file, `it ${NOT_TEXT}`);
   if (secret === "") throw unusableFileError(key, file, "it is empty");

@@ -7,13 +7,14 @@ import { formatHostPort, type HostPort, isWildcardHost } from "../../shared/host
 import { inspectDataDirectory } from "../platform/data-directory/data-directory.ts";
 import { checkBlobStore } from "../platform/data-directory/open-blob-store.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
-import { readAuthFiles, readInitialPassword, readSsoSecret } from "./auth-files.ts";
+import { readAuthFiles, readInitialPassword } from "./auth-files.ts";
 import { checkCertificates } from "./certificates.ts";
 import { expectKnownCluster, readSeeds } from "./join-file.ts";
 import { explainListenFailure, withFreePort } from "./listen.ts";
 import { openOutbound, openWebhooks } from "./open-outbound.ts";
 import { explainOpenFailure, StartError } from "./start-error.ts";
 import { jwksFilesOf, readJwksAtStart } from "./superseded/jwks-files.ts";
+import { readSsoSecret } from "./superseded/sso.ts";
 
 const ignore = (): void => undefined;
 const SILENT: Telemetry = { log: ignore, count: ignore, set: ignore, observe: ignore };

@@ -11,10 +11,12 @@ import { formatHostPort } from "../../shared/host-port.ts";
 import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { unawaited } from "../../shared/unawaited.ts";
 import { VERSION } from "../../shared/version.ts";
+import type { Accounts } from "../cluster/accounts.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
 import { GROWTH_BYTES_MIN, IdleCollector } from "../http/limits/idle-collection.ts";
 import type { ListenerLimits } from "../http/server/connections.ts";
 import { type Http, type HttpDeps, startHttp } from "../http/server/server.ts";
+import type { SsoOptions } from "../http/sso/sign-on-in-force.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
 import { type OpenedBlobStore, openBlobStore } from "../platform/data-directory/open-blob-store.ts";
@@ -44,7 +46,7 @@ import type { Ports } from "../ports/ports.ts";
 import type { Grpc } from "../rpc/grpc.ts";
 import { startPeerServer } from "../rpc/server/server.ts";
 import { renewalClient } from "../rpc/tls/renewal-protocol.ts";
-import { loadAuthFiles, loadSso } from "./auth-files.ts";
+import { loadAuthFiles } from "./auth-files.ts";
 import { type Certificates, httpTlsOf, openCertificates } from "./certificates.ts";
 import { expectKnownCluster, readSeeds, updateJoinFile } from "./join-file.ts";
 import { explainListenFailure, isPortInUse, withFreePort } from "./listen.ts";
@@ -56,6 +58,7 @@ import { warnAboutRuntime } from "./runtime-warnings.ts";
 import { explainOpenFailure, StartError } from "./start-error.ts";
 import { stopServing } from "./stop-serving.ts";
 import { loadJwksFiles } from "./superseded/jwks-files.ts";
+import { loadNodeSso } from "./superseded/sso.ts";
 import { watchForTotalLoss } from "./total-loss.ts";
 
 /** The watchdog ends the process after this long. Health checks and peers have timed out well before. */
@@ -298,7 +301,7 @@ async function openListeners(
   const http = await explainListenFailure(
     [listen.registry, listen.ops, listen.mirror ?? []].flat().map(formatHostPort).join(" or "),
     startHttp({
-      sso: await loadSso(config, new HttpClient(process.env).fetch),
+      sso: await ssoOptionsOf(config, operations.accounts),
       listen,
       self,
       operations,
@@ -392,5 +395,14 @@ async function withFreePorts(config: RunConfig): Promise<RunConfig> {
       ops: await withFreePort(ops),
       ...(mirror && { mirror: await withFreePort(mirror) }),
     },
+  };
+}
+
+/** @throws {StartError} */
+async function ssoOptionsOf(config: NodeConfig, accounts: Accounts): Promise<SsoOptions> {
+  return {
+    httpFetch: new HttpClient(process.env).fetch,
+    advertisedUrls: [config.advertise.shared ?? [], advertisedBy(config, config.listen).registry].flat(),
+    superseded: await loadNodeSso(config, accounts),
   };
 }

@@ -14,11 +14,13 @@ const NAME = Type.String({ description: "Name of the person." });
 const WARNING = Type.Optional(Type.String({ description: "Why the user's groups may be incomplete." }));
 const PERSON = { name: NAME, expires: Type.String(), warning: WARNING };
 
-const SsoEnabledSchema = Type.Object({ offered: Type.Boolean({ description: "Whether this node has `auth.sso`." }) });
+const SsoEnabledSchema = Type.Object({
+  offered: Type.Boolean({ description: "Whether single sign-on is turned on." }),
+});
 
 const StartBrowserSchema = Type.Object(
   {
-    origin: Type.String({ description: "The console's address; one of `auth.sso.consoleUrls`." }),
+    origin: Type.String({ description: "The console's address; one of `sso.consoleUrls`." }),
     scopeChoice: Type.Optional(
       Type.Integer({
         minimum: 0,
@@ -48,7 +50,7 @@ const PasswordSchema = Type.Object({ ...PERSON, password: Type.String() });
 export type PasswordJson = Static<typeof PasswordSchema>;
 
 const StartTerminalSchema = Type.Object(
-  { origin: Type.String({ description: "The address at which to confirm, if it is one of `auth.sso.consoleUrls`." }) },
+  { origin: Type.String({ description: "The address at which to confirm, if it is one of `sso.consoleUrls`." }) },
   NO_EXTRA_KEYS,
 );
 const CodeSchema = Type.Object(

@@ -35,7 +35,8 @@ import {
 import type { IssuerKey } from "../../../shared/auth/oidc-rule.ts";
 import { passwordFileId, passwordFileRecord } from "../../../shared/auth/password-file.ts";
 import { Permissions } from "../../../shared/auth/permissions.ts";
-import { mergeSsoUser, PEOPLE, type Person } from "../../../shared/auth/person.ts";
+import { endOf, mergeSsoUser, PEOPLE, type Person } from "../../../shared/auth/person.ts";
+import { type Admission, admissionBy } from "../../../shared/auth/person-admission.ts";
 import { sizeProblem, trimToFit } from "../../../shared/auth/publishable-providers.ts";
 import {
   type AccountRemoval,
@@ -118,6 +119,10 @@ export type AccountSnapshot = {
   readonly teamRobots: ReadonlyMap<string, TeamRobot>;
   /** The single sign-on (SSO) users who have logged in, sorted by name. */
   readonly people: ReadonlyMap<string, Person>;
+  /** Applies the `sso` section, as was done for `people`. */
+  readonly admit: Admission;
+  /** The people whose documents do not say yet what `admit` has changed. */
+  readonly unrecordedPeople: readonly string[];
   /** The keys that verify tokens. The first one signs new tokens. */
   readonly keys: readonly SigningKey[];
   /** The records of those keys, and of the ones that this node cannot read. */
@@ -419,13 +424,18 @@ export class AccountDirectory {
     return robots;
   }
 
-  #people(): AccountSnapshot["people"] {
+  #people(): Pick<AccountSnapshot, "sso" | "people" | "admit" | "unrecordedPeople"> {
+    const sso = this.#sections.sso(this.section("sso"));
+    const admit = admissionBy(sso, this.#providers());
     const people = new Map<string, Person>();
+    const unrecordedPeople: string[] = [];
     for (const document of this.#views.people.all()) {
-      const person = this.personIn(document, this.#views.removals.get(document.name));
-      if (person !== undefined) people.set(document.name, person);
+      const stored = this.personIn(document, this.#views.removals.get(document.name));
+      if (stored !== undefined && people.getOrInsert(document.name, admit(stored)) !== stored) {
+        unrecordedPeople.push(document.name);
+      }
     }
-    return people;
+    return { sso, people, admit, unrecordedPeople };
   }
 
   #hiddenLines(name: string): readonly string[] {
@@ -498,10 +508,10 @@ export class AccountDirectory {
     ];
     if (others.some(({ isJobsToken }) => isJobsToken)) admins.push(JOBS_ROBOT);
     const teamRobots = this.#teamRobots(new Set([...admins, ...listed.map(({ name }) => name), ...rules.names]));
-    const people = this.#people();
+    const signOn = this.#people();
     const credentials = [
       ...others,
-      ...[...people].flatMap(credentialsOfPerson),
+      ...[...signOn.people].flatMap(credentialsOfPerson),
       ...teamRobots.values().flatMap(credentialsOfRobot),
     ];
     const granted = grants.all().flatMap((document) => this.grantIn(document, teamRobots) ?? []);
@@ -514,7 +524,6 @@ export class AccountDirectory {
       credentials,
       unusableRules: rules.unusable,
       ruleNames: rules.names,
-      sso: this.#sections.sso(this.section("sso")),
       byName,
       rights: new Permissions(granted, admins, groupsByMember(ownGroups, byName)),
       get groups() {
@@ -522,7 +531,7 @@ export class AccountDirectory {
         return groups;
       },
       teamRobots,
-      people,
+      ...signOn,
       keys: this.#readableKeys.of(keyRecords),
       keyRecords,
     };
@@ -584,12 +593,12 @@ function credentialsOfPerson([name, { groups, logins }]: readonly [string, Perso
     ...logins
       .filter(({ isEnded }) => isEnded !== true)
       .map(
-        ({ id, expiresMs, hasMetRequire }): Credential => ({
+        (login): Credential => ({
           name,
           kind: "sso",
-          id,
-          expiresMs,
-          needsGrant: hasMetRequire !== true,
+          id: login.id,
+          expiresMs: endOf(login),
+          needsGrant: login.hasMetRequire !== true,
         }),
       ),
   ];

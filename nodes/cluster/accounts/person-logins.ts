@@ -3,8 +3,10 @@
  * replicated document, so any node can check or end it without calling the identity provider. In that document,
  * `after` lists the account removals the writer had seen; the per-user cap evicted logins up to `droppedUpToMs`.
  *
- * Each login stores its own expiry, which a later change of `auth.sso` does not move. A node that cannot write, as on a
- * full disk, starts no login, but accepts the existing ones.
+ * The directory applies the `sso` section to each person that it reads, so a stricter one holds at once, and also for
+ * logins that arrive after a partition. `recordAdmissions` then stores the result, so that an ended login stays ended
+ * when the section is loosened again. A node that cannot write, as on a full disk, starts no login, but accepts the
+ * existing ones.
  */
 
 import {
@@ -18,11 +20,14 @@ import {
 } from "../../../shared/auth/person.ts";
 import { ssoUserName } from "../../../shared/auth/person-name.ts";
 import { type AccountRemoval, REMOVALS, seenRemovals } from "../../../shared/auth/removal.ts";
-import { isSeen, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
+import { SECTIONS } from "../../../shared/auth/sections.ts";
+import { encodeCausalToken, isSeen, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import type { ClusterDocument } from "../../../shared/crdt/document.ts";
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { defined } from "../../../shared/defined.ts";
 import { isFutureDated } from "../../../shared/future-dated.ts";
 import { invariant } from "../../../shared/invariant.ts";
+import { CAUSAL_TOKEN_DOTS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
@@ -34,7 +39,7 @@ import type { AuditLog } from "./audit-log.ts";
 
 const REPLICATION_WAIT_MS = 8_000;
 const REPLICATION_POLL_MS = 100;
-const ERASE_BATCH_SIZE = 100;
+const BATCH_SIZE = 100;
 
 /** The write that recorded a login, as a causal token. Distinguishes an unreplicated login from an ended one. */
 export type LoginWrite = { readonly version: string; readonly atMs: number };
@@ -47,7 +52,7 @@ export type RecordedLogin = {
 };
 
 /** `begunMs`: time of the redirect to the provider, before the session's `startedMs`. `id` defaults to random. */
-type LoginOptions = Pick<SsoLogin, "expiresMs" | "keyId" | "label" | "hasMetRequire"> & {
+type LoginOptions = Pick<SsoLogin, "expiresMs" | "keyId" | "label" | "hasMetRequire" | "evidence"> & {
   readonly begunMs: number;
   readonly id?: string;
 };
@@ -85,15 +90,19 @@ export class PersonLogins {
       ]);
       const { person, after } = await this.#read(transaction, name);
       const { logins = [], droppedUpToMs = 0, lastLoginMs = 0 } = person ?? {};
-      if (logins.some((login) => login.id === id)) throw codeUsedError();
+      if (logins.some((one) => one.id === id)) throw codeUsedError();
       const startedMs = Math.max(nowMs, lastLoginMs + 1);
+      const { versions } = await transaction.document(SECTIONS, "sso");
+      const dots = versions.slice(0, CAUSAL_TOKEN_DOTS_MAX).map(({ dot }) => dot);
+      const login = { id, startedMs, ...options, ...(dots.length > 0 && { sectionVersion: encodeCausalToken(dots) }) };
       const next = {
         ...claims,
         after,
         droppedUpToMs,
         lastLoginMs: startedMs,
-        logins: [...logins, { id, startedMs, ...options }],
+        logins: [...logins, login],
       };
+      if (directory.current.admit(next).logins.at(-1)?.isEnded === true) throw settingsChangedError();
       await transaction.putDocument(PEOPLE, name, pruneSsoUser(next, this.#expiryPredicate()));
       if (person !== undefined) return;
       const detail = `subject ${claims.subject} of ${claims.issuer}`;
@@ -121,11 +130,18 @@ export class PersonLogins {
     const [first] = confirmations;
     if (first === undefined) return undefined;
     if (confirmations.some(({ isEnded }) => isEnded === true)) throw codeUsedError();
-    const { name, id, startedMs, hasMetRequire = false } = first;
+    const { name, id, startedMs, hasMetRequire = false, evidence, sectionVersion } = first;
     // `startedMs` never goes back, so it stays ahead after a login at a clock that was.
     const expiresMs = Math.min(startedMs, clock.wallMs()) + sessionMs;
     // The ID is deterministic, so that two nodes that redeem the request concurrently record the same login.
-    const login = { id: request, startedMs, expiresMs, hasMetRequire, ...options };
+    const login = {
+      id: request,
+      startedMs,
+      expiresMs,
+      hasMetRequire,
+      ...defined({ evidence, sectionVersion }),
+      ...options,
+    };
     const { token } = await metadata.transact(name, async (transaction) => {
       const { person, after } = await this.#read(transaction, name);
       if (person?.logins.some((one) => one.id === id && one.isEnded !== true) !== true) throw codeUsedError();
@@ -177,11 +193,32 @@ export class PersonLogins {
     const due = [...directory.current.people].filter(([, { logins }]) => logins.some(isExpired));
     if (due.length === 0) return false;
     await metadata.transact(metadata.self.node, async (transaction) => {
-      for (const [name] of due.slice(0, ERASE_BATCH_SIZE)) {
+      for (const [name] of due.slice(0, BATCH_SIZE)) {
         await this.#update(transaction, name, (person) => pruneSsoUser(person, isExpired));
       }
     });
-    return due.length > ERASE_BATCH_SIZE;
+    return due.length > BATCH_SIZE;
+  }
+
+  /** Stores what the `sso` section has changed for each person. Concurrent writes by several nodes merge. */
+  async recordAdmissions(): Promise<void> {
+    const { metadata, directory } = this.#deps;
+    const { people, unrecordedPeople } = directory.current;
+    const due = unrecordedPeople.filter((name) => this.#knowsSectionsOf(people.get(name)));
+    for (let start = 0; start < due.length; start += BATCH_SIZE) {
+      await metadata.transact(metadata.self.node, async (transaction) => {
+        const batch = due.slice(start, start + BATCH_SIZE);
+        for (const name of batch) await this.#update(transaction, name, (person) => person);
+      });
+    }
+  }
+
+  /** A login may arrive before the section that admitted it, and must not be ended for good by the one before. */
+  #knowsSectionsOf(person: Person | undefined): boolean {
+    const seen = this.#deps.metadata.versionVector();
+    return (person?.logins ?? []).every(
+      ({ sectionVersion }) => sectionVersion === undefined || isSeen(parseCausalToken(sectionVersion), seen),
+    );
   }
 
   /**
@@ -234,13 +271,20 @@ export class PersonLogins {
 
   async #read(transaction: Transaction, name: string) {
     const removals = await transaction.document(REMOVALS, name);
-    const person = this.#deps.directory.personIn(await transaction.document(PEOPLE, name), removals);
+    const { directory } = this.#deps;
+    const stored = directory.personIn(await transaction.document(PEOPLE, name), removals);
+    const person = stored !== undefined && this.#knowsSectionsOf(stored) ? directory.current.admit(stored) : stored;
     return { person, after: seenRemovals(removals, person) };
   }
 }
 
 function withEnded(person: Person, matches: (login: SsoLogin) => boolean): Person {
   return { ...person, logins: person.logins.map((login) => (matches(login) ? { ...login, isEnded: true } : login)) };
+}
+
+function settingsChangedError(): RegistryError {
+  const message = "the settings of single sign-on changed during this login";
+  return new RegistryError("DENIED", { hint: "log in again" }, { message });
 }
 
 function codeUsedError(): RegistryError {

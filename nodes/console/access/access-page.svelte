@@ -6,6 +6,7 @@
   import Heading from "../ui/heading.svelte";
   import Grants from "./grants.svelte";
   import Groups from "./groups.svelte";
+  import LoginRules from "./login-rules.svelte";
   import Logins from "./logins.svelte";
   import PasswordButton from "./password-button.svelte";
   import Robots from "./robots.svelte";
@@ -34,6 +35,9 @@
     <Robots isAdmin={false} {globs} />
   {/if}
   <Grants mayGrant={me.admin || globs.length > 0} />
+  {#if isClusterViewer(me)}
+    <LoginRules />
+  {/if}
 {:else}
   <Card title="Authentication is disabled">
     <div class="padded stack tight">

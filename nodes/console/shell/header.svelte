@@ -22,6 +22,7 @@
     { path: "upstreams", label: "Upstreams", isShown: isObserver },
     { path: "sync", label: "Sync", isShown: isViewer },
     { path: "edges", label: "Edges", isShown: isViewer },
+    { path: "webhooks", label: "Webhooks", isShown: isViewer },
     { path: "storage", label: "Storage", isShown: isObserver },
     { path: "policy", label: "Policy", isShown: isViewer },
     { path: "access", label: "Access", isShown: isLoggedIn },

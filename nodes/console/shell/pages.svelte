@@ -22,6 +22,7 @@
   import Heading from "../ui/heading.svelte";
   import UpstreamsPage from "../upstreams/upstreams-page.svelte";
   import VulnerabilitiesPage from "../vulnerabilities/vulnerabilities-page.svelte";
+  import WebhooksPage from "../webhooks/webhooks-page.svelte";
   import Login from "./login.svelte";
 
   const { me }: { me: WhoAmIJson } = $props();
@@ -69,6 +70,8 @@
     <SyncPage />
   {:else if route.page === "edges"}
     <EdgesPage mayRemove={isAdmin} />
+  {:else if route.page === "webhooks"}
+    <WebhooksPage mayTest={isAdmin} />
   {:else if route.page === "storage"}
     <StoragePage {isViewer} />
   {:else if route.page === "audit" && !me.accounts}

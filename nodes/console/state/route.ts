@@ -13,6 +13,7 @@ const PLAIN_PAGES = [
   "upstreams",
   "sync",
   "edges",
+  "webhooks",
   "storage",
   "policy",
   "access",

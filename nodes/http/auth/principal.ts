@@ -100,7 +100,7 @@ export class Principal implements Caller {
     return this.#deps.accounts.phase === "off" || (this.name !== ANONYMOUS && this.isValid());
   }
 
-  /** Without `auth.sso.require`, anybody at the provider can log in, so such a login counts only with a grant. */
+  /** Without `sso.require`, anybody at the provider can log in, so such a login counts only with a grant. */
   mayObserve(): boolean {
     if (!this.isAuthenticated()) return false;
     const { rights } = this.#deps.accounts.directory.current;

@@ -18,7 +18,7 @@ import type { LoginThrottle } from "../auth/login-throttle.ts";
 import type { Principal } from "../auth/principal.ts";
 import type { PullLimits } from "../limits/pull-limits.ts";
 import type { Reply } from "../response/reply.ts";
-import type { SingleSignOn } from "../sso/single-sign-on.ts";
+import type { SignOnInForce } from "../sso/sign-on-in-force.ts";
 import type { Forwarder } from "./forwarder.ts";
 import type { RequestBody } from "./request-body.ts";
 import type { RequestSource } from "./request-source.ts";
@@ -59,8 +59,7 @@ export type HandlerDeps = {
   readonly operations: Operations;
   readonly timers: Timers;
   readonly authenticator: Authenticator;
-  /** Absent without `auth.sso`. */
-  readonly sso?: SingleSignOn;
+  readonly sso: SignOnInForce;
   readonly joinThrottle: LoginThrottle;
   readonly forwarder: Forwarder;
   readonly health: () => Health;

@@ -43,7 +43,7 @@ import { RequestSources } from "../request/request-source.ts";
 import { ROUTES } from "../routes.ts";
 import { OPS_ROUTES, opsPortError } from "../site/health.ts";
 import { collectOpenApi } from "../site/open-api.ts";
-import type { SsoSettings } from "../sso/settings.ts";
+import { SignOnInForce, type SsoOptions } from "../sso/sign-on-in-force.ts";
 import { manageTls } from "../tls/manage-tls.ts";
 import type { TlsThreads } from "../tls/tls-threads.ts";
 import { Connections, LISTEN_BACKLOG, type ListenerLimits, listenOnSecondAddress, servePeer } from "./connections.ts";
@@ -75,7 +75,8 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly registryUrl?: string | undefined;
   /** The URL of the cluster's load balancer (`advertise.shared`), if it is configured. */
   readonly sharedUrl?: string | undefined;
-  readonly sso?: SsoSettings | undefined;
+  /** Without it, the node offers no single sign-on. */
+  readonly sso?: SsoOptions | undefined;
   /** Certificate of the registry's listener. The ops listener is always plain HTTP. */
   readonly tls?: TlsSource | undefined;
   /** Certificate for joining nodes. */
@@ -130,8 +131,8 @@ type OpenListener = {
   readonly threads: TlsThreads | undefined;
 };
 
-async function createAuthentication({ sso, ...deps }: HttpDeps): Promise<Pick<HandlerDeps, "authenticator" | "sso">> {
-  const { accounts } = deps.operations;
+function createAuthentication({ sso: options, ...deps }: HttpDeps): Pick<HandlerDeps, "authenticator" | "sso"> {
+  const { accounts, secrets } = deps.operations;
   const authenticator = new Authenticator({
     ...deps,
     accounts,
@@ -139,9 +140,8 @@ async function createAuthentication({ sso, ...deps }: HttpDeps): Promise<Pick<Ha
     outcomes: deps.operations.outcomes,
     cluster: deps.self.cluster,
   });
-  if (sso === undefined) return { authenticator };
-  const { SingleSignOn } = await import("../sso/single-sign-on.ts");
-  return { authenticator, sso: new SingleSignOn(sso, { ...deps, accounts, authenticator }) };
+  const sso = new SignOnInForce({ ...deps, node: deps.self.node, accounts, secrets, authenticator, options });
+  return { authenticator, sso };
 }
 
 function createLimits(deps: HttpDeps): Pick<HandlerDeps, "joinThrottle" | "pullLimits"> {
@@ -159,7 +159,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     forwarder: new Forwarder(deps.self.node, deps.mutualTls),
     operations: deps.operations,
     timers: deps.timers,
-    ...(await createAuthentication(deps)),
+    ...createAuthentication(deps),
     health: () => (isStopping ? stoppingHealth(deps.health()) : deps.health()),
     ...createLimits(deps),
     rangedDownloads: new RunningReads(deps.timers.after),

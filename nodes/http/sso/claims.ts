@@ -1,7 +1,8 @@
-/** Reads an SSO user's display name (label) and groups from verified OIDC claims, and checks `auth.sso.require`. */
+/** Reads an SSO user's display name (label) and groups from verified OIDC claims, and what `require` asks for. */
 
 import { matchesClaim } from "../../../shared/auth/claim-pattern.ts";
 import { isGroupName } from "../../../shared/auth/group.ts";
+import { claimsToRecord } from "../../../shared/auth/person-admission.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { formatSize } from "../../../shared/format.ts";
 import type { SsoSettings } from "./settings.ts";
@@ -10,7 +11,7 @@ import type { SsoSettings } from "./settings.ts";
 const GROUPS_BYTES_MAX = 128 * 1024;
 
 type Claims = Readonly<Record<string, unknown>>;
-type Rules = Pick<SsoSettings, "groupsClaim" | "require">;
+type Rules = Pick<SsoSettings, "key" | "groupsClaim" | "requirements">;
 
 export function readLabel(claims: Claims): string | undefined {
   const email = claims["email_verified"] === false ? undefined : claims["email"];
@@ -18,14 +19,17 @@ export function readLabel(claims: Claims): string | undefined {
 }
 
 /** Whether the claims suffice for a login, so that the userinfo request can be skipped. */
-export function hasAllNeededClaims(claims: Claims, { groupsClaim, require = {} }: Rules): boolean {
-  const required = Object.keys(require).filter((name) => name !== "groups");
-  const needed = [groupsClaim, ...required, ...("email" in require ? ["email_verified"] : [])];
+export function hasAllNeededClaims(claims: Claims, { groupsClaim, requirements }: Rules): boolean {
+  const required = requirements.map(([name]) => name).filter((name) => name !== "groups");
+  const needed = [groupsClaim, ...required, ...(required.includes("email") ? ["email_verified"] : [])];
   return readLabel(claims) !== undefined && needed.every((name) => claims[name] !== undefined);
 }
 
 /** Returns no groups, and the reason, if they cannot be determined. */
-export function readGroups(claims: Claims, name: string): { readonly groups: string[]; readonly problem?: string } {
+export function readGroups(
+  claims: Claims,
+  { key, groupsClaim: name }: Rules,
+): { readonly groups: string[]; readonly problem?: string } {
   if (claims[name] === undefined && isOmittedByProvider(claims, name)) {
     const problem = `the provider left out the claim ${name}, as for a person in too many groups; have it send only the groups of this application`;
     return { groups: [], problem };
@@ -34,7 +38,7 @@ export function readGroups(claims: Claims, name: string): { readonly groups: str
   if (!listed.every((group) => typeof group === "string")) {
     return {
       groups: [],
-      problem: `the claim ${name} is neither a string nor a list of strings; check auth.sso.groupsClaim`,
+      problem: `the claim ${name} is neither a string nor a list of strings; check ${key}.groupsClaim`,
     };
   }
   // Drop invalid group names: no grant can refer to them.
@@ -44,14 +48,10 @@ export function readGroups(claims: Claims, name: string): { readonly groups: str
   return { groups: [], problem };
 }
 
-/** Returns the keys of `require` that the claims do not meet. */
-export function unmetRequirements(claims: Claims, groups: readonly string[], { require = {} }: Rules): string[] {
+export function readRequiredClaims(claims: Claims, { requirements }: Rules): Record<string, string[]> {
   // Only a verified email counts, as many providers accept any address. Some send `email_verified` as a string.
   const email = matchesClaim("true", claims["email_verified"]) ? claims["email"] : undefined;
-  const confirmed: Claims = { ...claims, email, groups };
-  return Object.entries(require)
-    .filter(([name, values]) => ![values].flat().some((value) => matchesClaim(String(value), confirmed[name])))
-    .map(([name]) => name);
+  return claimsToRecord({ ...claims, email }, requirements);
 }
 
 /** Sources: OpenID Connect Core 1.0, section 5.6.2; Microsoft Entra ID, "Groups overage claim". */

@@ -31,7 +31,7 @@ export async function discover(settings: SsoSettings): Promise<openid.Configurat
   // Require the exact issuer: the library accepts Entra ID's `common`, where any tenant could claim any group.
   const reportedIssuer = configuration.serverMetadata().issuer;
   if (URL.parse(reportedIssuer)?.href === issuer.href) return configuration;
-  throw providerUnavailableError(settings, `it calls itself ${reportedIssuer}; check auth.sso.issuer`);
+  throw providerUnavailableError(settings, `it calls itself ${reportedIssuer}; check ${settings.key}.issuer`);
 }
 
 export function providerUnavailableError({ issuer }: SsoSettings, why: string): RegistryError {

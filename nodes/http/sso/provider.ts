@@ -4,9 +4,10 @@ import { LRUCache } from "lru-cache";
 import * as openid from "openid-client";
 import { type Static, Type } from "typebox";
 import { FLOW_REFUSAL } from "../../../shared/api/sso.ts";
-import type { VerifiedClaims } from "../../../shared/auth/person.ts";
+import type { LoginEvidence, VerifiedClaims } from "../../../shared/auth/person.ts";
+import { unmetRequirements } from "../../../shared/auth/person-admission.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { hasAllNeededClaims, readGroups, readLabel, unmetRequirements } from "./claims.ts";
+import { hasAllNeededClaims, readGroups, readLabel, readRequiredClaims } from "./claims.ts";
 import { ssoDeniedError } from "./denied-error.ts";
 import { discover, providerUnavailableError } from "./discover.ts";
 import { describeError, errorCodeOf, findRegistryError, isFlowBlocked, reasonOf } from "./provider-errors.ts";
@@ -29,7 +30,8 @@ type Tokens = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers
 
 export type ProviderIdentity = {
   readonly person: VerifiedClaims;
-  /** The keys of `auth.sso.require` that the user does not meet. */
+  readonly evidence: LoginEvidence;
+  /** The keys of `require` that the user does not meet. */
   readonly unmet: readonly string[];
   /** Why some claims could not be read. Groups from those claims are then missing. */
   readonly problem: string | undefined;
@@ -87,7 +89,7 @@ export class Provider {
         this.#logFailure(cause, secrets);
         const hasNext = scopeChoice + 1 < this.#scopeChoices(configuration).length;
         throw ssoDeniedError(
-          `${describeError(cause)}; check auth.sso.scopes`,
+          `${describeError(cause)}; check ${this.#settings.key}.scopes`,
           hasNext ? { scopeChoice: scopeChoice + 1 } : {},
         );
       });
@@ -98,7 +100,7 @@ export class Provider {
   /**
    * The device flow is optional, because the console can confirm a CLI login. Most providers must be set up for it:
    *
-   * - Auth0, Entra ID and Okta need a native client, and the first two a public one, without `clientSecretFile`. Entra's
+   * - Auth0, Entra ID and Okta need a native client, and the first two a public one, without `clientSecret`. Entra's
    *   Conditional Access may block the flow.
    * - Authentik needs a device code flow in the brand, and Dex `/device/callback` among the redirect URIs.
    * - Google needs a client for limited input devices, which cannot serve the console.
@@ -155,12 +157,19 @@ export class Provider {
       !hasAllNeededClaims(signed, this.#settings) && configuration.serverMetadata().userinfo_endpoint !== undefined;
     const userInfo = needsUserInfo ? await this.#userInfo(tokens, subject, configuration) : {};
     const claims = { ...userInfo.claims, ...signed };
-    const { groups, problem = userInfo.problem } = readGroups(claims, this.#settings.groupsClaim);
-    const person = { issuer, subject, label: readLabel(claims) ?? subject, groups };
-    const unmet = unmetRequirements(claims, groups, this.#settings);
+    const { clientId, groupsClaim, requirements } = this.#settings;
+    const { groups, problem = userInfo.problem } = readGroups(claims, this.#settings);
+    const person = { issuer, subject, label: readLabel(claims) ?? subject, groups, groupsClaim };
+    const evidence = { clientId, claims: readRequiredClaims(claims, this.#settings) };
+    const unmet = unmetRequirements(requirements, evidence, groups);
     const scope = this.#scopeChoices(configuration)[scopeChoice] ?? "openid";
-    const fewerScopes = `the login asked only for the scopes ${scope}; check auth.sso.scopes`;
-    return { person, unmet, problem: problem ?? (unmet.length > 0 && scopeChoice > 0 ? fewerScopes : undefined) };
+    const fewerScopes = `the login asked only for the scopes ${scope}; check ${this.#settings.key}.scopes`;
+    return {
+      person,
+      evidence,
+      unmet,
+      problem: problem ?? (unmet.length > 0 && scopeChoice > 0 ? fewerScopes : undefined),
+    };
   }
 
   /** Fetches additional claims. The ID token has already identified the user, so a failure does not stop the login. */

@@ -1,7 +1,7 @@
 /**
  * The SSO login flows. An authorization code is exchanged for a console token, a password, or the confirmation of a CLI
  * login; the device flow yields a password. Each authenticates at the provider and passes `#admit`. No login can be
- * exchanged for another, so none can be extended, and `auth.sso.require` applies to all.
+ * exchanged for another, so none can be extended, and `require` applies to all.
  */
 
 import { Type } from "typebox";
@@ -29,7 +29,7 @@ import { signSession } from "../auth/session-password.ts";
 import { ssoDeniedError } from "./denied-error.ts";
 import { decryptFlow, encryptFlow, type FlowContext } from "./encrypted-flow.ts";
 import { BROWSER_FLOW, Provider, type ProviderIdentity } from "./provider.ts";
-import { ProviderLimiter } from "./provider-limiter.ts";
+import type { ProviderLimiter } from "./provider-limiter.ts";
 import type { SsoSettings } from "./settings.ts";
 import { checkCode, newRequest, REQUEST_LIFETIME_MS } from "./terminal-code.ts";
 
@@ -45,19 +45,21 @@ const TERMINAL_FLOW = Type.Object({ request: Type.String() });
 type LoginOptions = { readonly label: string; readonly id?: string; readonly expiresMs?: number };
 type AcceptedLogin = { readonly login: RecordedLogin; readonly context: FlowContext; readonly warning?: string };
 
-type Deps = Pick<Ports, "clock" | "telemetry"> & { readonly accounts: Accounts; readonly authenticator: Authenticator };
+type Deps = Pick<Ports, "telemetry"> & {
+  readonly accounts: Accounts;
+  readonly authenticator: Authenticator;
+  readonly limiter: ProviderLimiter;
+};
 
 export class SingleSignOn {
   readonly #settings: SsoSettings;
   readonly #deps: Deps;
   readonly #provider: Provider;
-  readonly #limiter: ProviderLimiter;
 
   constructor(settings: SsoSettings, deps: Deps) {
     this.#settings = settings;
     this.#deps = deps;
     this.#provider = new Provider(settings, deps.telemetry.log);
-    this.#limiter = new ProviderLimiter(deps.clock);
   }
 
   /** `origin` must be a configured console origin, so that a request cannot redirect the authorization code. */
@@ -65,7 +67,7 @@ export class SingleSignOn {
     const { consoleOrigins } = this.#settings;
     if (!consoleOrigins.includes(origin)) {
       throw ssoDeniedError(
-        `open the console at ${consoleOrigins.join(" or ")}, or add this address to auth.sso.consoleUrls`,
+        `open the console at ${consoleOrigins.join(" or ")}, or add this address to ${this.#settings.key}.consoleUrls`,
       );
     }
     const { flow, url } = await this.#provider.startBrowser(origin + SSO_RETURN_PATH, scopeChoice);
@@ -124,7 +126,7 @@ export class SingleSignOn {
   }
 
   async startDevice(client: string): Promise<DeviceFlowJson> {
-    this.#limiter.spend("startDevice", client);
+    this.#deps.limiter.spend("startDevice", client);
     const started = await this.#provider.startDevice();
     const expiresInMs = Math.min(started.expires_in * 1000, FLOW_TTL_MS_MAX);
     return {
@@ -138,7 +140,7 @@ export class SingleSignOn {
 
   async pollDevice(encrypted: string, client: string): Promise<DevicePolledJson> {
     const { flow, begunMs } = await decryptFlow(encrypted, DEVICE_FLOW, this.#context());
-    this.#limiter.spend("pollDevice", client);
+    this.#deps.limiter.spend("pollDevice", client);
     return await this.#withFailureLog(client, async () => {
       const identity = await this.#provider.pollDevice(flow.deviceCode, flow.scopeChoice ?? 0);
       if (typeof identity === "string") return { slowDown: identity === "slow_down" };
@@ -170,7 +172,7 @@ export class SingleSignOn {
     client: string,
     options: LoginOptions,
   ): Promise<AcceptedLogin> {
-    this.#limiter.spend("finishBrowser", client);
+    this.#deps.limiter.spend("finishBrowser", client);
     return await this.#withFailureLog(client, async () => {
       const { flow, begunMs } = await decryptFlow(encrypted, BROWSER_FLOW, this.#context());
       return await this.#admit(await this.#provider.finishBrowser(flow, url), client, { ...options, begunMs });
@@ -183,17 +185,22 @@ export class SingleSignOn {
     options: LoginOptions & { readonly begunMs: number },
   ): Promise<AcceptedLogin> {
     const { accounts, telemetry } = this.#deps;
-    const { person, unmet, problem } = identity;
+    const { person, evidence, unmet, problem } = identity;
     if (unmet.length > 0) {
       // Revoke existing logins only if all claims were read: a provider failure does not prove lost access.
       if (problem === undefined) await accounts.personLogins.endAllOf(person);
-      const why = `${person.label} may not use this registry: auth.sso.require is not met for ${unmet.join(" and ")}`;
+      const why = `${person.label} may not use this registry: ${this.#settings.key}.require is not met for ${unmet.join(" and ")}`;
       const hint = "log in at the provider with another account, or ask the registry's administrator";
       throw ssoDeniedError(problem === undefined ? why : `${why}; ${problem}`, { hint });
     }
     const context = this.#context();
     const expiresMs = context.nowMs + this.#settings.sessionMs;
-    const terms = { expiresMs, keyId: keyIdOf(context), hasMetRequire: this.#settings.require !== undefined };
+    const terms = {
+      expiresMs,
+      keyId: keyIdOf(context),
+      evidence,
+      hasMetRequire: this.#settings.requirements.length > 0,
+    };
     const login = await accounts.personLogins.start(person, { ...terms, ...options });
     await accounts.loginReplication.wait(parseCausalToken(login.write.version));
     telemetry.log("info", "a person logged in", { account: login.name, client, groups: person.groups.length });

@@ -115,6 +115,8 @@ export class AccessSections {
         settings === undefined ? "off" : `${settings.issuer}, require: ${JSON.stringify(settings.require ?? {})}`;
       await accounts.auditLog.append(transaction, { action: "access.sso", subject: file ?? "sso", detail });
     });
+    // Without waiting for the worker, so that the next apply cannot bring the ended logins back.
+    await accounts.personLogins.recordAdmissions();
   }
 
   async #expectApplicable(transaction: Transaction, name: SectionName, basedOn: string): Promise<void> {

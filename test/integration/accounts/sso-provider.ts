@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { type Configuration, errors, Provider } from "oidc-provider";
+import type { SsoSection } from "../../../shared/auth/sso-section.ts";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { isRecord } from "../../support/clients/registry-client.ts";
@@ -32,10 +33,17 @@ export class SsoProvider {
   hasGoogleSpelling = false;
   /** For a node's `auth.sso`. */
   readonly config = { issuer: "", clientId: CLIENT_ID, clientSecretFile: "" };
+  /** How the client must send its secret. With neither, the provider takes both. */
+  enforcedMethod: "client_secret_basic" | "client_secret_post" | undefined;
   readonly #stack = new AsyncDisposableStack();
   readonly #key = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey;
   readonly #events = new EventEmitter();
   #handle: ReturnType<Provider["callback"]> | undefined;
+
+  /** For the `sso` section. */
+  get section(): SsoSection {
+    return { issuer: this.config.issuer, clientId: CLIENT_ID, clientSecret: "sso-client" };
+  }
 
   /** It is down until `register`, because the nodes need its address before it can know theirs. */
   static async start(): Promise<SsoProvider> {
@@ -59,7 +67,7 @@ export class SsoProvider {
   register(...origins: readonly string[]): void {
     const provider = new Provider(this.config.issuer, this.#configuration(origins));
     provider.use(async (context, next) => {
-      const answer = this.answers.get(context.path);
+      const answer = this.answers.get(context.path) ?? this.#methodRefusal(context.path, context.get("authorization"));
       if (answer !== undefined) {
         [context.status, context.body] = answer;
       } else if (!context.path.startsWith("/interaction/")) {
@@ -115,6 +123,12 @@ export class SsoProvider {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#stack.disposeAsync();
+  }
+
+  #methodRefusal(path: string, authorization: string): readonly [number, object] | undefined {
+    if (this.enforcedMethod === undefined || !["/token", "/device/auth"].includes(path)) return undefined;
+    const method = authorization === "" ? "client_secret_post" : "client_secret_basic";
+    return method === this.enforcedMethod ? undefined : [401, { error: "invalid_client" }];
   }
 
   #changed(body: Readonly<Record<string, unknown>>): object {

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { ROUTES } from "../../../nodes/http/routes.ts";
 import { checkCode, newRequest } from "../../../nodes/http/sso/terminal-code.ts";
+import type { SsoSection } from "../../../shared/auth/sso-section.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
 import { expectStatus, isRecord, jsonOf, type Reply } from "../../support/clients/registry-client.ts";
 import { startTerminal } from "../../support/clients/sso-terminal.ts";
@@ -18,18 +19,17 @@ const HUNDREDS = [...Array.from({ length: 900 }, (_, index) => `department numbe
 let provider: SsoProvider;
 let eu: SecuredNode;
 let us: SecuredNode;
-/** It has no `auth` section. */
 let ap: SecuredNode;
 let clients = 0;
 
 beforeAll(async () => {
   const stack = new AsyncDisposableStack();
   provider = stack.use(await SsoProvider.start());
-  const auth = { sso: { ...provider.config, consoleUrls: [BALANCER], session: "2h" } };
   const trustedProxies = ["127.0.0.1/32"];
-  eu = stack.use(await startSecuredNode({ auth, config: { trustedProxies } }));
+  eu = stack.use(await startSecuredNode({ config: { trustedProxies } }));
+  await applySso(eu, { ...provider.section, consoleUrls: [BALANCER], session: "2h" });
   expect(await eu.admin.access("grant group:team pull team/**")).toBe(200);
-  us = stack.use(await startSecuredNode({ seed: eu, config: { node: "us-1", region: "us", auth, trustedProxies } }));
+  us = stack.use(await startSecuredNode({ seed: eu, config: { node: "us-1", region: "us", trustedProxies } }));
   ap = stack.use(await startSecuredNode({ seed: eu }));
   provider.register(BALANCER, OTHER);
   return async () => await stack.disposeAsync();
@@ -42,11 +42,23 @@ beforeEach(() => {
     isDown: false,
     refusedScopes: [],
     hasGoogleSpelling: false,
+    enforcedMethod: undefined,
   });
   provider.answers.clear();
   provider.people.set("alice", { email: "alice@example.com", groups: ["team"] });
   clients += 1;
 });
+
+async function setSecret({ admin }: SecuredNode, value: string): Promise<void> {
+  expectStatus(await admin.api("PUT", "secrets/sso-client", { value }), 200);
+}
+
+async function applySso(node: SecuredNode, settings: SsoSection | undefined): Promise<void> {
+  if (settings?.clientSecret !== undefined) await setSecret(node, CLIENT_SECRET);
+  const [, basedOn] =
+    /"sso":\{"revision":"([^"]*)"/.exec((await node.admin.api("GET", "access/sections")).body.toString()) ?? [];
+  expectStatus(await node.admin.api("PUT", "access/sections/sso", { basedOn, settings }), 200);
+}
 
 function field(reply: Reply, name: string): string {
   const json = jsonOf(expectStatus(reply, 200));
@@ -271,7 +283,6 @@ describe("login --sso", () => {
     expect((await logInByDevice(eu.registry, "stranger")).err).toContain("the provider answered access_denied");
     provider.idClaims = { aud: "another" };
     expect((await logInByDevice(eu.registry)).err).toContain("audience");
-    expect((await cli(`login ${ap.registry} --sso`)).err).toContain("ap-1 offers no single sign-on");
   });
 });
 
@@ -399,7 +410,7 @@ describe("what is optional at the provider stops no login", () => {
     const scopeOf = async (json: object) =>
       new URL(field(await post(eu, "browser", { origin: BALANCER, ...json }), "url")).searchParams.get("scope");
 
-    expect(refused).toMatch(/auth\.sso\.scopes.*"scopeChoice":1/);
+    expect(refused).toMatch(/sso\.scopes.*"scopeChoice":1/);
     expect(await scopeOf({ scopeChoice: 1 })).toBe("openid profile email");
     expect(await scopeOf({ scopeChoice: 2 })).toBe("openid groups");
     expect(await scopeOf({})).toBe("openid profile email groups");
@@ -413,7 +424,7 @@ describe("what is optional at the provider stops no login", () => {
   });
 });
 
-describe("without auth.sso.require, a person who has no grant", () => {
+describe("without sso.require, a person who has no grant", () => {
   /** Every read of the API that names no image. */
   const READS = ROUTES.filter(({ method, path }) => method === "GET" && /^\/api\/v1\/[^<]*$/.test(path));
 
@@ -423,7 +434,7 @@ describe("without auth.sso.require, a person who has no grant", () => {
     return { name, at: (node: SecuredNode) => node.as(`Bearer ${token}`) };
   }
 
-  test("reads only what anonymous may, and their own account, also at a node without auth.sso", async () => {
+  test("reads only what anonymous may, and their own account, at any node", async () => {
     const { name, at } = await newcomer("stranger", ["unknown"]);
     expect(await eu.admin.access("grant anonymous pull public/**")).toBe(200);
 
@@ -467,16 +478,14 @@ describe("without auth.sso.require, a person who has no grant", () => {
   });
 });
 
-describe("auth.sso.require", () => {
+describe("sso.require", () => {
   const require = { hd: "example.com", email: "*@example.com", groups: ["ops", "team"] };
   const inside = { email: "erin@example.com", email_verified: true, groups: ["other", "team"] };
   let strict: SecuredNode;
 
   beforeAll(async () => {
-    strict = await startSecuredNode({
-      auth: { sso: { ...provider.config, consoleUrls: [BALANCER], require } },
-      config: { trustedProxies: ["127.0.0.1/32"] },
-    });
+    strict = await startSecuredNode({ config: { trustedProxies: ["127.0.0.1/32"] } });
+    await applySso(strict, { ...provider.section, consoleUrls: [BALANCER], require });
     return strict.stop;
   });
 
@@ -505,7 +514,7 @@ describe("auth.sso.require", () => {
       await post(strict, "device/poll", { flow: field(device, "flow") }),
     ];
 
-    for (const reply of replies) expect(refusalIn(reply)).toContain(`auth.sso.require is not met for ${claim}"`);
+    for (const reply of replies) expect(refusalIn(reply)).toContain(`sso.require is not met for ${claim}"`);
     expect(jsonOf(await post(strict, "terminal/poll", poll))).toEqual({});
     expect((await strict.admin.api("GET", "users")).body.toString()).not.toContain("outsider");
   });
@@ -528,7 +537,7 @@ describe("auth.sso.require", () => {
     provider.answers.set("/me", [403, {}]);
     const { exitCode, err } = await logInByDevice(strict.registry);
 
-    expect(err).toMatch(/auth\.sso\.require is not met.*status code \(403\)/);
+    expect(err).toMatch(/sso\.require is not met.*status code \(403\)/);
     expect(exitCode).toBe(4);
   });
 
@@ -562,12 +571,92 @@ describe("auth.sso.require", () => {
 
 test("a client without a secret serves both flows", async () => {
   const sso = { issuer: provider.config.issuer, clientId: PUBLIC_CLIENT_ID, consoleUrls: [BALANCER] };
-  await using node = await startSecuredNode({ auth: { sso } });
+  await using node = await startSecuredNode();
+  await applySso(node, sso);
   const started = await post(node, "browser", { origin: BALANCER });
   const url = await provider.logIn(field(started, "url"), "alice");
   const name = field(await post(node, "browser/finish", { flow: field(started, "flow"), url }), "name");
 
   expect((await logInByDevice(node.registry)).out).toBe(`logged in to ${node.registry} as ${name}\n`);
+});
+
+describe("a change of the settings, without a restart", () => {
+  let node: SecuredNode;
+  let section: SsoSection;
+
+  beforeAll(async () => {
+    const settings = { consoleUrls: [BALANCER], require: { email: "*@example.com" } };
+    section = { ...provider.section, ...settings };
+    const auth = { sso: { ...provider.config, ...settings } };
+    node = await startSecuredNode({ auth, config: { trustedProxies: ["127.0.0.1/32"] } });
+    return node.stop;
+  });
+
+  async function begin(subject: string, domain = "example.com") {
+    provider.people.set(subject, { email: `${subject}@${domain}`, email_verified: true });
+    const started = await post(node, "browser", { origin: BALANCER });
+    return { flow: field(started, "flow"), url: await provider.logIn(field(started, "url"), subject) };
+  }
+
+  const finish = async (flow: object) => await post(node, "browser/finish", flow);
+  const tokenOf = async (flow: object) => field(await finish(flow), "token");
+  const statusOf = async (token: string) => (await node.as(`Bearer ${token}`).get("/v2/")).status;
+
+  test("from the node's auth.sso to the section keeps the logins, also one under way", async () => {
+    const [before, underWay] = [await tokenOf(await begin("gina")), await begin("hugo")];
+    expect(refusalIn(await finish(await begin("ivan", "example.org")))).toContain("auth.sso.require is not met");
+
+    await applySso(node, section);
+
+    expect([await statusOf(before), await statusOf(await tokenOf(underWay))]).toEqual([200, 200]);
+    expect(refusalIn(await finish(await begin("ivan", "example.org")))).toContain(": sso.require is not met");
+  });
+
+  test("to a stricter require ends only the logins that it does not admit, for good", async () => {
+    await applySso(node, section);
+    const [gina, hugo] = [await tokenOf(await begin("gina")), await tokenOf(await begin("hugo"))];
+    const password = field(await post(node, "browser/password", { ...(await begin("hugo")), label: "a" }), "password");
+    const [docker, underWay] = [await node.as(basic("hugo", password)).token(), await begin("hugo")];
+
+    await applySso(node, { ...section, require: { email: "g*@example.com" } });
+    expectStatus(await finish(underWay), 403);
+    await applySso(node, section);
+
+    expect([await statusOf(gina), await statusOf(hugo), await statusOf(docker)]).toEqual([200, 401, 401]);
+  });
+
+  test("of the client's secret holds for the next login, and the secret cannot be removed", async () => {
+    await applySso(node, section);
+    await setSecret(node, "another secret");
+    expect(refusalIn(await finish(await begin("gina")))).toContain("invalid_client");
+    await setSecret(node, CLIENT_SECRET);
+
+    expectStatus(await finish(await begin("gina")), 200);
+    expect(expectStatus(await node.admin.api("DELETE", "secrets/sso-client"), 409).body.toString()).toContain("sso");
+  });
+
+  test.each(["client_secret_basic", "client_secret_post"] as const)(
+    "at the provider to %s stops neither flow",
+    async (method) => {
+      await applySso(node, section);
+      provider.enforcedMethod = method;
+      provider.people.set("gina", { email: "gina@example.com", email_verified: true });
+
+      expect((await logInByDevice(node.registry, "gina")).exitCode).toBe(0);
+      expectStatus(await finish(await begin("gina")), 200);
+    },
+  );
+
+  test("to an empty section ends every login, and does not bring the node's auth.sso back", async () => {
+    await applySso(node, section);
+    const gina = await tokenOf(await begin("gina"));
+
+    await applySso(node, undefined);
+
+    expect(await statusOf(gina)).toBe(401);
+    expect(jsonOf(await node.client.get("/api/v1/sso"))).toEqual({ offered: false });
+    expect((await cli(`login ${node.registry} --sso`)).err).toContain("offers no single sign-on");
+  });
 });
 
 test("a stranger who starts many logins is held back before the provider, and others still log in", async () => {

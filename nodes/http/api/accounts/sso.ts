@@ -1,9 +1,7 @@
 import { SSO_API } from "../../../../shared/api/sso.ts";
 import { usableLogins } from "../../../../shared/auth/person.ts";
 import { defined } from "../../../../shared/defined.ts";
-import { RegistryError } from "../../../../shared/oci/errors.ts";
-import { type HandlerDeps, pathParam, type Route } from "../../request/call.ts";
-import type { SingleSignOn } from "../../sso/single-sign-on.ts";
+import { pathParam, type Route } from "../../request/call.ts";
 import { apiRoute, writeApiRoute } from "../api-route.ts";
 import { LOGOUT_ROUTE } from "./logout.ts";
 
@@ -13,52 +11,52 @@ export const SSO_ROUTES: readonly Route[] = [
   apiRoute(SSO_API.offer, {
     access: "none",
     summary: "Whether people can log in at this node by single sign-on",
-    handle: (_call, { sso }) => ({ offered: sso !== undefined }),
+    handle: (_call, { sso }) => ({ offered: sso.isOffered }),
   }),
   apiRoute(SSO_API.startBrowser, {
     ...UNAUTHENTICATED,
     summary: "Starts the console's login at the provider",
-    handle: async ({ json }, deps) => await (await requireSso(deps)).startBrowser(json.origin, json.scopeChoice),
+    handle: async ({ json }, { sso }) => await (await sso.current()).startBrowser(json.origin, json.scopeChoice),
   }),
   apiRoute(SSO_API.finishBrowser, {
     ...UNAUTHENTICATED,
     summary: "Exchanges the provider's response for a bearer token",
-    handle: async ({ json, client }, deps) => await (await requireSso(deps)).finishBrowser(json, client),
+    handle: async ({ json, client }, { sso }) => await (await sso.current()).finishBrowser(json, client),
   }),
   apiRoute(SSO_API.newPassword, {
     ...UNAUTHENTICATED,
     summary: "Exchanges the provider's response for a password",
-    handle: async ({ json, client }, deps) => await (await requireSso(deps)).newPassword(json, client),
+    handle: async ({ json, client }, { sso }) => await (await sso.current()).newPassword(json, client),
   }),
   apiRoute(SSO_API.startTerminal, {
     ...UNAUTHENTICATED,
     summary: "Starts a login that the person confirms in the console",
-    handle: async ({ json }, deps) => await (await requireSso(deps)).startTerminal(json.origin),
+    handle: async ({ json }, { sso }) => await (await sso.current()).startTerminal(json.origin),
   }),
   apiRoute(SSO_API.checkCode, {
     ...UNAUTHENTICATED,
     summary: "Refuses a code that is mistyped, used or expired",
-    handle: async ({ json }, deps) => ({ expires: new Date((await requireSso(deps)).checkCode(json)).toISOString() }),
+    handle: async ({ json }, { sso }) => ({ expires: new Date((await sso.current()).checkCode(json)).toISOString() }),
   }),
   apiRoute(SSO_API.confirmCode, {
     ...UNAUTHENTICATED,
     summary: "Gives the login in the provider's response to the terminal that shows the code",
-    handle: async ({ json, client }, deps) => await (await requireSso(deps)).confirmCode(json, client),
+    handle: async ({ json, client }, { sso }) => await (await sso.current()).confirmCode(json, client),
   }),
   apiRoute(SSO_API.pollTerminal, {
     ...UNAUTHENTICATED,
     summary: "Returns a password, once, when the person has confirmed in the console",
-    handle: async ({ json, client }, deps) => await (await requireSso(deps)).pollTerminal(json.flow, client),
+    handle: async ({ json, client }, { sso }) => await (await sso.current()).pollTerminal(json.flow, client),
   }),
   apiRoute(SSO_API.startDevice, {
     access: "none",
     summary: "Starts a login that the person confirms at the provider, by its device flow",
-    handle: async ({ client }, deps) => await (await requireSso(deps)).startDevice(client),
+    handle: async ({ client }, { sso }) => await (await sso.current()).startDevice(client),
   }),
   apiRoute(SSO_API.pollDevice, {
     ...UNAUTHENTICATED,
     summary: "Returns a password once the person has confirmed",
-    handle: async ({ json, client }, deps) => await (await requireSso(deps)).pollDevice(json.flow, client),
+    handle: async ({ json, client }, { sso }) => await (await sso.current()).pollDevice(json.flow, client),
   }),
   LOGOUT_ROUTE,
   apiRoute(SSO_API.logins, {
@@ -89,12 +87,3 @@ export const SSO_ROUTES: readonly Route[] = [
     },
   }),
 ];
-
-async function requireSso({ sso, self, operations: { accounts } }: HandlerDeps): Promise<SingleSignOn> {
-  if (sso === undefined) {
-    const hint = "log in at a node that has auth.sso, or with a name and password";
-    throw new RegistryError("UNSUPPORTED", { hint }, { status: 409, message: `${self.node} offers no single sign-on` });
-  }
-  await accounts.awaitReady();
-  return sso;
-}
