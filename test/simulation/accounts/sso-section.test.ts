@@ -1,9 +1,10 @@
 import { expect, test } from "vitest";
+import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import type { RecordedLogin } from "../../../nodes/cluster/accounts/person-logins.ts";
 import { Authenticator } from "../../../nodes/http/auth/authenticator.ts";
 import { SignOnInForce } from "../../../nodes/http/sso/sign-on-in-force.ts";
 import type { SsoSection } from "../../../shared/auth/sso-section.ts";
-import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf, credentialsOf } from "./secure-cluster.ts";
 
 const HOUR_MS = 3_600_000;
@@ -46,7 +47,8 @@ function holding(member: Member, ...logins: readonly RecordedLogin[]): readonly 
   );
 }
 
-function signOnAt({ node, clock, telemetry }: Member, { world: { timers } }: SimCluster): SignOnInForce {
+function signOnAt({ node, clock, telemetry }: Member, { world }: SimCluster): SignOnInForce {
+  const timers = new SimTimers(world);
   const { accounts, secrets, policy, outcomes } = node.operations;
   const authenticator = new Authenticator({ accounts, clock, policy, outcomes, telemetry, timers, cluster: "" });
   const options = { advertisedUrls: [], httpFetch: async () => await Promise.reject(new Error("not called")) };
@@ -101,7 +103,10 @@ test("concurrent sections with different clients admit nobody, and a login says 
 
 test("a secret that was removed on the other side of a cut refuses new logins, and ends none", async () => {
   const { cluster, eu, ap, settle } = await start();
-  await eu.run(async ({ manageSecrets }) => await manageSecrets.set("admin", { name: "sso-client", value: "value" }));
+  await eu.run(
+    async ({ manageSecrets }) =>
+      await manageSecrets.set({ actor: "admin", name: "sso-client", value: "value" }, SIGNAL),
+  );
   await settle();
   const heal = cluster.isolate(ap);
   await ap.run(async ({ manageSecrets }) => await manageSecrets.remove("admin", "sso-client"));
