@@ -56,19 +56,19 @@ export function grantsFor(who: string, rule: Rule, values: ClaimValues): readonl
 export function templateProblem(template: string, patterns: JsonObject): string | undefined {
   const names = claimsIn(template);
   if (names.length === 0) return globProblem(template, "repository");
-  const why = faultOf(template, names, patterns);
+  const misnamed = names.find((name) => !CLAIM_NAME.test(name));
+  if (misnamed !== undefined) {
+    return `has no claim's name in ${quoted(`{${misnamed}}`)}; write {repository}, or {/kubernetes.io/namespace} for a nested claim`;
+  }
+  // Each claim is checked as a word, and gets its name back in the message.
+  const sample = template.replaceAll(CLAIM, (_, name: string) => `c${names.indexOf(name)}claim`);
+  const problem = globProblem(sample, "repository");
+  if (problem !== undefined) return problem.replaceAll(/c(\d+)claim/g, (_, at: string) => `{${names[Number(at)]}}`);
+  const why = whyTooWide(template, names, patterns);
   return why === undefined ? undefined : `is ${quoted(template)}, but ${why}`;
 }
 
-function faultOf(template: string, names: readonly string[], patterns: JsonObject): string | undefined {
-  const misnamed = names.find((name) => !CLAIM_NAME.test(name));
-  if (misnamed !== undefined) {
-    return `${quoted(misnamed)} is no claim's name; write {repository}, or {/kubernetes.io/namespace} for a nested claim`;
-  }
-  const sample = template.replaceAll(CLAIM, "claim");
-  const problem = globProblem(sample, "repository");
-  if (problem !== undefined) return `with "claim" for each claim it ${problem}`;
-
+function whyTooWide(template: string, names: readonly string[], patterns: JsonObject): string | undefined {
   const shape = template.replaceAll(CLAIM, SLOT);
   const alternatives = expandBraces(shape) ?? [];
   const components = alternatives.flatMap((one) => one.split("/"));

@@ -61,9 +61,9 @@ test.each([
   ["ci/{repository}*", {}, "a wildcard beside a claim"],
   ["ci/{repository}{,-*}", {}, "a wildcard beside a claim"],
   ["ci/[{repository}]", {}, "a wildcard beside a claim"],
-  ["ci/{ repository }", {}, "is no claim's name"],
+  ["ci/{ repository }", {}, "has no claim's name"],
   ["ci/${{repository}}", {}, "no repository has such a name"],
-  ["CI/{repository}", {}, "no repository has such a name"],
+  ["CI/{a}/{b}", {}, 'is "CI/{a}/{b}", but no repository has such a name'],
   ["ci/{repository", {}, "unmatched"],
   ["ci/{}", {}, "two or more alternatives"],
 ])("%s is refused in a rule with %j", (template, claims, problem) => {
