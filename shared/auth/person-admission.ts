@@ -11,7 +11,8 @@ import { parseDuration } from "../units.ts";
 import type { Providers } from "./account.ts";
 import { matchesClaim } from "./claim-pattern.ts";
 import { endOf, type LoginEvidence, type Person, type SsoLogin } from "./person.ts";
-import { SSO_DEFAULTS, type SsoInForce, type SsoSection, ssoSectionIn } from "./sso-section.ts";
+import { SSO_DEFAULTS } from "./sso-defaults.ts";
+import { type SsoInForce, type SsoSection, ssoSectionIn } from "./sso-section.ts";
 
 /** Keeps the 64 logins of a person within the size of a replicated document. */
 const CLAIM_LENGTH_MAX = 256;

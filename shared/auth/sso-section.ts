@@ -8,8 +8,8 @@ import { checkedString, closedObject } from "../yaml/fields.ts";
 import { secretNameField } from "./secret-name.ts";
 import type { AppliedSection, StoredSection } from "./sections.ts";
 import { isSecureUrl } from "./secure-url.ts";
+import { SSO_DEFAULTS } from "./sso-defaults.ts";
 
-export const SSO_DEFAULTS = { groupsClaim: "groups", session: "8h" } as const;
 const SESSION_MS = { min: 60_000, max: 30 * 86_400_000 } as const;
 
 function isSessionDuration(text: string): boolean {

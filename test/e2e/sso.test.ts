@@ -1,4 +1,4 @@
-/** Single sign-on with a real browser, provider and skopeo. Only eu knows the provider, and ap is far away. */
+/** Single sign-on with a real browser, provider and skopeo. People log in at eu, and ap is far away. */
 import { execFile } from "node:child_process";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
 import { ADMIN_PASSWORD, basic } from "../integration/accounts/secured-node.ts";
-import { SsoProvider } from "../integration/accounts/sso-provider.ts";
+import { CLIENT_SECRET, SsoProvider } from "../integration/accounts/sso-provider.ts";
 import { axeFindings, launchBrowser } from "../support/clients/browser.ts";
 import { type Typed, type } from "../support/clients/cli-session.ts";
 import { startTerminal } from "../support/clients/sso-terminal.ts";
@@ -29,6 +29,20 @@ async function cli(who: string, line: string, input = ""): Promise<Typed> {
   const typed = await type(line.split(" "), { environment, input });
   expect(typed.exitCode, typed.err).toBe(0);
   return typed;
+}
+
+async function applyAccess(sections: object): Promise<void> {
+  const file = join(lab.dataDirectory, "access.yaml");
+  await writeFile(file, JSON.stringify({ name: "platform", ...sections }));
+  await cli("admin", `access apply ${file} --yes`);
+}
+
+async function openAsAdmin(path: string): Promise<Page> {
+  const page = await open(`http://${eu}/#/${path}`);
+  await page.getByLabel("Name").fill("admin");
+  await page.getByLabel("Password").fill(ADMIN_PASSWORD);
+  await page.getByRole("button", { name: "Log in", exact: true }).click();
+  return page;
 }
 
 async function open(url: string): Promise<Page> {
@@ -61,14 +75,14 @@ describe("single sign-on", needs("chromium"), () => {
     provider.people.set("1001", { email: "alice@example.com", groups: ["payments"] });
     lab = await startLab({
       regions: ["eu", "ap"],
-      configure: async (node, folder) => {
+      configure: async (_node, folder) => {
         const adminPasswordFile = join(folder, "password");
         await writeFile(adminPasswordFile, ADMIN_PASSWORD);
         const htpasswdFile = join(folder, "htpasswd");
         await writeFile(htpasswdFile, `admin:${BCRYPT_HASH}\n`);
         return {
           insecure: true,
-          auth: { adminPasswordFile, htpasswdFile, ...(node === "eu-1" ? { sso: provider.config } : {}) },
+          auth: { adminPasswordFile, htpasswdFile },
         };
       },
     });
@@ -78,6 +92,8 @@ describe("single sign-on", needs("chromium"), () => {
     browser = stack.use(await launchBrowser());
     for (const host of [eu, ap]) await eventually(async () => (await statusAt(host, "/token")) === 200, 60_000);
     await cli("admin", "login -u admin --password-stdin", ADMIN_PASSWORD);
+    await cli("admin", "secret set sso-client", CLIENT_SECRET);
+    await applyAccess({ sso: provider.section });
     await cli("admin", "access grant group:payments pull payments/**");
     for (const repo of ["payments/api", "research/model"]) await cli("admin", `push sample:hello ${eu}/${repo}:v1`);
   }, 180_000);
@@ -173,14 +189,48 @@ describe("single sign-on", needs("chromium"), () => {
   });
 
   test("the list of users has admin of the password file and admin of the htpasswd file", async () => {
-    const page = await open(`http://${eu}/#/access`);
-    await page.getByLabel("Name").fill("admin");
-    await page.getByLabel("Password").fill(ADMIN_PASSWORD);
-    await page.getByRole("button", { name: "Log in", exact: true }).click();
+    const page = await openAsAdmin("access");
     const users = page.getByRole("region", { name: "Users" });
     await users.getByText("from htpasswd").waitFor();
 
     expect(await users.getByText("admin", { exact: true }).count()).toBe(2);
+  });
+
+  test("the login page follows the section, and a person's page notices that it has ended their login", async () => {
+    const page = await open(`http://${eu}/#/access`);
+    await logInAs("1001", page, "Log in with single sign-on");
+    await page.getByLabel("Used on").waitFor();
+    const button = page.getByRole("button", { name: "Log in with single sign-on" });
+
+    await applyAccess({ sso: {} });
+    await page.getByText("Your session has ended").waitFor();
+    expect(await button.count()).toBe(0);
+
+    await applyAccess({ sso: provider.section });
+    await button.waitFor();
+  }, 30_000);
+
+  test("the Access page lists the rules in force in their order, as text, also on a phone", async () => {
+    const markup = `<img src=x onerror=alert(1)>${"long".repeat(40)}`;
+    const rule = { issuer: provider.config.issuer, audience: "registry.example.com" };
+    const grants = [{ allow: ["pull", "push"], match: "ci/{repository}" }];
+    const oidc = [
+      { ...rule, name: "release", claims: { ref: "refs/heads/main", sub: markup }, session: "15m" },
+      { ...rule, name: "builds", claims: { repository_owner_id: "4711" }, grants },
+    ];
+    await applyAccess({ oidc, sso: { ...provider.section, require: { groups: ["payments", markup] } } });
+    const page = await openAsAdmin("access");
+    const [rules, signOn] = ["OIDC rules", "Single sign-on"].map((name) => page.getByRole("region", { name }));
+    await rules?.getByText("section of the access file platform").waitFor();
+
+    expect(await rules?.locator("tbody tr").allInnerTexts()).toEqual([
+      expect.stringMatching(/^1\. release.*<img src=x/s),
+      expect.stringMatching(/^2\. builds.*ci\/\{repository\}\s+pull\s+push/s),
+    ]);
+    expect(await signOn?.innerText()).toMatch(/with the secret sso-client.*<img src=x.*8h/s);
+    expect(await axeFindings(page)).toEqual([]);
+    await page.setViewportSize({ width: 360, height: 740 });
+    expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(360);
   });
 
   test("after login --sso, skopeo pulls in ap, without the provider", needs("skopeo"), async () => {

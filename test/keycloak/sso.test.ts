@@ -14,11 +14,13 @@ import { eventually } from "../support/eventually.ts";
 import { reservedPort } from "../support/reserved-port.ts";
 import { startKeycloak } from "./keycloak.ts";
 
+const CLIENT_SECRET = "a secret with + and %";
 const stack = new AsyncDisposableStack();
 let browser: Browser;
 let lab: Lab;
 let eu: string;
 let ap: string;
+let issuer: string;
 
 function realmFor(origin: string): object {
   const person = (username: string, group: string) => ({
@@ -34,7 +36,7 @@ function realmFor(origin: string): object {
   const config = { "claim.name": "groups", "full.path": "true", "id.token.claim": "true" };
   const client = {
     clientId: "meridian",
-    secret: "secret",
+    secret: CLIENT_SECRET,
     redirectUris: [`${origin}/sso/callback`],
     attributes: { "oauth2.device.authorization.grant.enabled": "false" },
     protocolMappers: [
@@ -57,13 +59,20 @@ function environmentOf(who: string): Readonly<Record<string, string>> {
   return { MERIDIAN_SERVER: eu, DOCKER_CONFIG: join(lab.dataDirectory, who) };
 }
 
-async function asAdmin(line: string): Promise<string> {
+async function asAdmin(line: string, input = ADMIN_PASSWORD): Promise<string> {
   const { exitCode, out, err } = await type(line.split(" "), {
     environment: environmentOf("admin"),
-    input: ADMIN_PASSWORD,
+    input,
   });
   expect(exitCode, err).toBe(0);
   return out;
+}
+
+async function admitOnly(...groups: readonly string[]): Promise<void> {
+  const sso = { issuer, clientId: "meridian", clientSecret: "sso-client", require: { email: "*@example.com", groups } };
+  const file = join(lab.dataDirectory, "access.yaml");
+  await writeFile(file, JSON.stringify({ name: "platform", sso }));
+  await asAdmin(`access apply ${file} --yes`);
 }
 
 async function confirmAs(username: string, { url, code }: Terminal): Promise<Page> {
@@ -85,18 +94,13 @@ async function pullInAp(who: string, repo: string): Promise<string> {
 
 beforeAll(async () => {
   const port = await reservedPort();
-  const issuer = `http://127.0.0.1:${port}/realms/acme`;
+  issuer = `http://127.0.0.1:${port}/realms/acme`;
   lab = await startLab({
     regions: ["eu", "ap"],
     configure: async (_node, folder) => {
-      const [adminPasswordFile, clientSecretFile] = [join(folder, "password"), join(folder, "secret")];
+      const adminPasswordFile = join(folder, "password");
       await writeFile(adminPasswordFile, ADMIN_PASSWORD);
-      await writeFile(clientSecretFile, "secret");
-      const require = { email: "*@example.com", groups: ["/engineering/*"] };
-      return {
-        insecure: true,
-        auth: { adminPasswordFile, sso: { issuer, clientId: "meridian", clientSecretFile, require } },
-      };
+      return { insecure: true, auth: { adminPasswordFile } };
     },
   });
   stack.defer(async () => await lab.stop());
@@ -105,6 +109,8 @@ beforeAll(async () => {
   await eventually(async () => (await fetch(`${issuer}/.well-known/openid-configuration`)).ok, 300_000);
   browser = stack.use(await launchBrowser());
   await asAdmin("login -u admin --password-stdin");
+  await asAdmin("secret set sso-client", CLIENT_SECRET);
+  await admitOnly("/engineering/*");
   await asAdmin("access grant group:/engineering/payments pull payments/**");
   await asAdmin("access grant group:/engineering pull research/**");
   for (const repo of ["payments/api", "research/model"]) await asAdmin(`push sample:hello ${eu}/${repo}:v1`);
@@ -131,8 +137,19 @@ test("a person logs in on the command line, and skopeo pulls in another region, 
 
 test("a person outside require is refused, and gets no account", async () => {
   const terminal = await startTerminal(eu, environmentOf("sam"));
-  await (await confirmAs("sam", terminal)).getByText("auth.sso.require is not met for groups").waitFor();
+  await (await confirmAs("sam", terminal)).getByText("sso.require is not met for groups").waitFor();
 
   expect(await terminal.interrupt()).toMatchObject({ exitCode: 130, out: "" });
   expect(await asAdmin("user list")).not.toContain("sam@");
+});
+
+test("a stricter require ends a login in the other region, once it no longer admits the person", async () => {
+  const terminal = await startTerminal(`${eu} --also ${ap}`, environmentOf("alice"));
+  await confirmAs("alice", terminal);
+  await terminal.ended;
+
+  await admitOnly("/engineering/payments");
+  expect(await pullInAp("alice", "payments/api")).toBe("pulled");
+  await admitOnly("/engineering/research");
+  await eventually(async () => (await pullInAp("alice", "payments/api")).includes("invalid username/password"), 30_000);
 });

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { SSO_DEFAULTS, type SsoSection } from "../../../shared/auth/sso-section.ts";
+  import { SSO_DEFAULTS } from "../../../shared/auth/sso-defaults.ts";
+  import type { SsoSection } from "../../../shared/auth/sso-section.ts";
 
   /** `nodes` have these settings in their own configuration. */
   const { settings, nodes }: { settings?: SsoSection; nodes?: readonly string[] } = $props();

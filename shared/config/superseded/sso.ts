@@ -1,7 +1,8 @@
 /** A node's key `auth.sso`, which counts until the cluster has an `sso` section. */
 import { isDeepStrictEqual } from "node:util";
 import { type Static, Type } from "typebox";
-import { SSO_DEFAULTS, SSO_SECTION, type SsoSection } from "../../auth/sso-section.ts";
+import { SSO_DEFAULTS } from "../../auth/sso-defaults.ts";
+import { SSO_SECTION, type SsoSection } from "../../auth/sso-section.ts";
 import { parseDuration } from "../../units.ts";
 import { closedObject } from "../../yaml/fields.ts";
 
