@@ -137,7 +137,7 @@ function guardedPeerService(parts: Parts): PeerService {
   const { core, config, ownInfo, earlyCopy, transfers, replicate, audit, pushes, departures } = parts;
   const { placement, pulls, addWins, gc, clusterView, upstreamAccess, edgeExchange, trafficStore } = parts;
   const handlers = { transfers, replicate, audit, pushes, departures, placement, pulls, addWins, gc, clusterView };
-  const records = { edgeExchange, trafficStore, demand: parts.demand, ...parts.region };
+  const records = { edgeExchange, trafficStore, demand: parts.demand, webhooks: parts.webhooks, ...parts.region };
   const service = createPeerService({
     ...core,
     ...earlyCopy,

@@ -161,7 +161,7 @@ tests:
   - name: a worker keeps failing, and another recovers
     interval: 1m
     input_series:
-      - { series: 'meridian_worker_state{instance="eu-1",worker="webhook-1",state="failing"}', values: "1x20" }
+      - { series: 'meridian_worker_state{instance="eu-1",worker="webhook-deploy",state="failing"}', values: "1x20" }
       - { series: 'meridian_worker_state{instance="eu-1",worker="accounts",state="failing"}', values: "1x5 0x14" }
       - { series: 'meridian_worker_state{instance="eu-1",worker="placement",state="busy"}', values: "1x20" }
     alert_rule_test:
@@ -169,13 +169,13 @@ tests:
       - alertname: MeridianWorkerFailing
         eval_time: 15m
         exp_alerts:
-          - exp_labels: { instance: eu-1, worker: webhook-1, severity: warning }
-            exp_annotations: { summary: "The worker webhook-1 of eu-1 keeps failing." }
+          - exp_labels: { instance: eu-1, worker: webhook-deploy, severity: warning }
+            exp_annotations: { summary: "The worker webhook-deploy of eu-1 keeps failing." }
 
   - name: a webhook keeps failing, and another recovers and rejects an event
     interval: 1m
     input_series:
-      - { series: 'meridian_worker_state{instance="eu-1",worker="webhook-1",state="failing"}', values: "1x20" }
+      - { series: 'meridian_worker_state{instance="eu-1",worker="webhook-deploy",state="failing"}', values: "1x20" }
       - { series: 'meridian_webhook_failing{instance="eu-1",endpoint="1"}', values: "1x20" }
       - { series: 'meridian_webhook_failing{instance="eu-1",endpoint="2"}', values: "1x5 0x14" }
       - { series: 'meridian_webhook_deliveries_total{instance="eu-1",endpoint="1",result="failed"}', values: "0+2x20" }

@@ -69,6 +69,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["probe", "push and pull through a name, as a client would", () => import("./probe/probe.ts")],
     ["drill", "rehearse the loss of a region, and write a report", () => import("./drill/drill.ts")],
     ["events", "print or follow cluster events", () => import("./commands/cluster/events.ts")],
+    ["webhook", "list the webhooks with their backlog; test one", () => import("./commands/cluster/webhook.ts")],
     ["usage", "show what fills the disks", () => import("./commands/gc/usage.ts")],
     ["gc", "inspect and run garbage collection", () => import("./commands/gc/gc.ts")],
     ["members", "list the nodes; invite, drain, evict or admit one", () => import("./commands/cluster/members.ts")],

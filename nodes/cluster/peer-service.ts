@@ -40,6 +40,7 @@ import type { ClusterView } from "./status/cluster-view.ts";
 import type { TrafficStore } from "./traffic/traffic-store.ts";
 import type { Transfers } from "./transfer/transfers.ts";
 import type { UpstreamAccess } from "./upstreams/upstream-access.ts";
+import type { Webhooks } from "./webhooks/webhooks.ts";
 
 export type PeerServiceDeps = EarlyCopy &
   AnswerForgottenDeps & {
@@ -63,6 +64,7 @@ export type PeerServiceDeps = EarlyCopy &
     readonly trafficStore: Pick<TrafficStore, "traffic">;
     readonly pulls: Pick<PullRecorder, "lastPulls" | "repositoryPulls">;
     readonly keyRing: Pick<KeyRing, "answer">;
+    readonly webhooks: Pick<Webhooks, "reports" | "retry">;
     readonly demand: Pick<DemandRecords, "local">;
     readonly directory: PeerDirectory;
     readonly membership: Membership;
@@ -122,6 +124,10 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     traffic: async (request) => await deps.trafficStore.traffic(request),
     repositoryPulls: async (after) => await deps.pulls.repositoryPulls(after),
     clusterKeys: async (ids) => deps.keyRing.answer(caller.node, ids),
+    webhooks: async (retry) => {
+      deps.webhooks.retry(retry);
+      return await deps.webhooks.reports();
+    },
     demand: async (repo) => await deps.demand.local(repo),
     depart: async (request, signal) => await deps.departures.answer(request, signal),
     report: async (_signal, detail) =>

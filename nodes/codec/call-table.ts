@@ -3,6 +3,7 @@
  * response. The gRPC client, the gRPC server and the simulator's network are all built from this table.
  */
 
+import { parseWebhookReports } from "../../shared/api/peer-reports.ts";
 import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
 import { invariant } from "../../shared/invariant.ts";
 import type { PeerCalls } from "../ports/peers.ts";
@@ -269,6 +270,10 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   clusterKeys: unary((proto: Proto) => proto.metadata.ClusterKeys, "metadata", {
     request: [(ids) => ({ ids: [...ids] }), ({ ids }, signal) => [decodeKeyIds(ids), signal]],
     response: [({ keys, lacking }) => ({ keys: [...keys], lacking: [...lacking] }), clusterKeysFromMessage],
+  }),
+  webhooks: unary((proto: Proto) => proto.metadata.Webhooks, "metadata", {
+    request: [(retry) => ({ retry }), ({ retry }, signal) => [retry, signal]],
+    response: [jsonToMessage, ({ json }) => required(parseWebhookReports(json), "a report on webhooks is malformed")],
   }),
   repositoryPulls: unary((proto: Proto) => proto.metadata.RepositoryPulls, "metadata", {
     request: [(after) => ({ after: after ?? "" }), ({ after }, signal) => [repositoryCursorFromMessage(after), signal]],

@@ -35,6 +35,7 @@ import { UPSTREAMS_ROUTE } from "./api/upstreams.ts";
 import { USAGE_ROUTE } from "./api/usage.ts";
 import { VERIFY_ROUTES } from "./api/verify.ts";
 import { VULNERABILITY_ROUTES } from "./api/vulnerabilities.ts";
+import { WEBHOOK_ROUTES } from "./api/webhooks.ts";
 import { OCI_ROUTES } from "./oci/oci-routes.ts";
 import type { Route } from "./request/call.ts";
 import { ASSET_ROUTES } from "./site/console-files.ts";
@@ -75,6 +76,7 @@ export const ROUTES: readonly Route[] = [
   ...VERIFY_ROUTES,
   ...BACKUP_ROUTES,
   EVENTS_ROUTE,
+  ...WEBHOOK_ROUTES,
   ...USER_ROUTES,
   ...GROUP_ROUTES,
   ...SECRET_ROUTES,

@@ -21,6 +21,7 @@ import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { ReclaimResult } from "../../shared/api/reclaim.ts";
 import type { SyncReport } from "../../shared/api/sync.ts";
 import type { UpstreamReport } from "../../shared/api/upstreams.ts";
+import type { WebhookReport } from "../../shared/api/webhooks.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
 import type { Demand } from "../../shared/cluster/demand.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
@@ -556,6 +557,8 @@ export type PeerCalls = {
   ) => Promise<PullTimes>;
   /** Returns when clients last pulled from each repository at the callee. */
   readonly repositoryPulls: (after: RepositoryName | undefined, signal: AbortSignal) => Promise<RepositoryPullTimes>;
+  /** Describes the deliveries to each webhook. The one named `retry`, if any, ends its pause after a failure. */
+  readonly webhooks: (retry: string, signal: AbortSignal) => Promise<readonly WebhookReport[]>;
   /** Returns the cluster keys with these IDs. See `cluster/secrets/key-ring.ts`. */
   readonly clusterKeys: (ids: readonly string[], signal: AbortSignal) => Promise<ClusterKeysAnswer>;
   /** Returns what the callee knows of its region's pulls from a repository. */

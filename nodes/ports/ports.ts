@@ -19,7 +19,7 @@ import type { SharedBucket } from "./shared-bucket.ts";
 import type { Telemetry } from "./telemetry.ts";
 import type { Timers } from "./timers.ts";
 import type { Upstreams } from "./upstreams.ts";
-import type { SendWebhook } from "./webhooks.ts";
+import type { ReadWebhookFiles, SendWebhook } from "./webhooks.ts";
 
 /**
  * A node's external dependencies. Production uses `nodes/platform` and `nodes/rpc`; the simulator provides fakes.
@@ -57,8 +57,9 @@ export type Ports = {
   readonly askRegistry?: AskRegistry | undefined;
   /** Needed only if an OIDC rule finds its keys by discovery. */
   readonly httpFetch?: HttpFetch | undefined;
-  /** Needed only if webhooks are configured. */
+  /** Without it, every delivery to a webhook fails. */
   readonly sendWebhook?: SendWebhook | undefined;
+  readonly readWebhookFiles?: ReadWebhookFiles;
   /** Needed only if a scanner is configured. */
   readonly scanner?: Scanner | undefined;
   /** Needed only if the policy has upstreams. */

@@ -14,5 +14,7 @@ export type Telemetry = {
   readonly count: (metric: CounterName, labels: Labels, amount?: number) => void;
   /** `undefined` removes the series with these labels. */
   readonly set: (metric: GaugeName, labels: Labels, value: number | undefined) => void;
+  /** Removes the series with these labels. A telemetry that exports nothing need not have it. */
+  readonly remove?: (metric: CounterName, labels: Labels) => void;
   readonly observe: (metric: HistogramName, labels: Labels, value: number) => void;
 };

@@ -11,10 +11,11 @@ import { readAuthFiles, readInitialPassword } from "./auth-files.ts";
 import { checkCertificates } from "./certificates.ts";
 import { expectKnownCluster, readSeeds } from "./join-file.ts";
 import { explainListenFailure, withFreePort } from "./listen.ts";
-import { openOutbound, openWebhooks } from "./open-outbound.ts";
+import { openOutbound } from "./open-outbound.ts";
 import { explainOpenFailure, StartError } from "./start-error.ts";
 import { jwksFilesOf, readJwksAtStart } from "./superseded/jwks-files.ts";
 import { readSsoSecret } from "./superseded/sso.ts";
+import { checkWebhookFiles, webhookFilesOf } from "./superseded/webhooks.ts";
 
 const ignore = (): void => undefined;
 const SILENT: Telemetry = { log: ignore, count: ignore, set: ignore, observe: ignore };
@@ -36,7 +37,7 @@ export async function findStartFailures(config: NodeConfig): Promise<readonly St
   const data = await attempt(explainOpenFailure(config.data, inspecting));
   if (data !== undefined) await attempt(explainOpenFailure(config.data, checkBlobStore(config, SILENT.log)));
   await attempt(openOutbound(config));
-  await attempt(openWebhooks(config, SILENT));
+  await attempt(checkWebhookFiles(config, webhookFilesOf(config.webhooks, SILENT.log)));
   // Only its store knows whether a node that has run still lacks accounts.
   if (data?.isUsed === false && join !== undefined) await attempt(readInitialPassword({ ...config, join }, SILENT.log));
   await attempt(readAuthFiles(config, SILENT.log));

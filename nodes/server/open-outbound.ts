@@ -1,7 +1,6 @@
 /** Opens the clients for outbound requests: upstream registries, export targets, OIDC issuers and webhooks. */
 
 import process from "node:process";
-import type { NodeConfig } from "../../shared/config/config.ts";
 import { Lazy } from "../../shared/lazy.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { RunConfig } from "../node.ts";
@@ -11,7 +10,6 @@ import type { AuthFile } from "../platform/upstreams/auth-file.ts";
 import type { HttpExportTargets } from "../platform/upstreams/http-export-targets.ts";
 import type { HttpUpstreams } from "../platform/upstreams/http-upstreams.ts";
 import type { HttpFetch } from "../ports/http-fetch.ts";
-import type { Telemetry } from "../ports/telemetry.ts";
 import type { SendWebhook } from "../ports/webhooks.ts";
 import { StartError } from "./start-error.ts";
 
@@ -19,6 +17,7 @@ type OutboundClients = {
   readonly upstreams: Lazy<HttpUpstreams>;
   readonly exportTargets: Lazy<HttpExportTargets>;
   readonly httpFetch: HttpFetch;
+  readonly sendWebhook: SendWebhook;
   readonly authFile: AuthFile | undefined;
 };
 
@@ -26,6 +25,9 @@ type OutboundClients = {
 export async function openOutbound({ upstreamAuthFile: path, isRescue }: RunConfig): Promise<OutboundClients> {
   const authFile = path === undefined || isRescue === true ? undefined : await openAuthFile(path);
   const options = { environment: process.env, authFile };
+  const sender = new Lazy(async () =>
+    (await import("../platform/outbound/webhook-sender.ts")).createWebhookSender(process.env),
+  );
   return {
     // Most nodes have no upstream and export nothing.
     upstreams: new Lazy(
@@ -35,6 +37,7 @@ export async function openOutbound({ upstreamAuthFile: path, isRescue }: RunConf
       async () => new (await import("../platform/upstreams/http-export-targets.ts")).HttpExportTargets(options),
     ),
     httpFetch: new HttpClient(process.env).fetch,
+    sendWebhook: async (message, signal) => await (await sender.load())(message, signal),
     authFile,
   };
 }
@@ -49,17 +52,4 @@ async function openAuthFile(path: string): Promise<AuthFile> {
     throw new StartError({ kind: "usage", what: messageOf(cause), where: undefined, hint });
   }
   return file;
-}
-
-/** Imports the webhook sender only if a webhook is configured. @throws {StartError} */
-export async function openWebhooks({ webhooks }: NodeConfig, { log }: Telemetry): Promise<SendWebhook | undefined> {
-  if (webhooks.length === 0) return undefined;
-  const { openWebhookSender } = await import("../platform/outbound/webhook-sender.ts");
-  try {
-    return await openWebhookSender(webhooks, process.env, log);
-  } catch (cause) {
-    const hint =
-      "a secret file holds a key, as from `openssl rand -hex 32`; an authorization file a line such as `Bearer TOKEN`";
-    throw new StartError({ kind: "usage", what: messageOf(cause), where: "webhooks", hint, cause });
-  }
 }

@@ -51,7 +51,7 @@ import { type Certificates, httpTlsOf, openCertificates } from "./certificates.t
 import { expectKnownCluster, readSeeds, updateJoinFile } from "./join-file.ts";
 import { explainListenFailure, isPortInUse, withFreePort } from "./listen.ts";
 import { openGrpc } from "./open-grpc.ts";
-import { openOutbound, openWebhooks } from "./open-outbound.ts";
+import { openOutbound } from "./open-outbound.ts";
 import { reportViolations } from "./report-violations.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 import { warnAboutRuntime } from "./runtime-warnings.ts";
@@ -59,6 +59,7 @@ import { explainOpenFailure, StartError } from "./start-error.ts";
 import { stopServing } from "./stop-serving.ts";
 import { loadJwksFiles } from "./superseded/jwks-files.ts";
 import { loadNodeSso } from "./superseded/sso.ts";
+import { loadWebhookFiles, webhookFilesOf } from "./superseded/webhooks.ts";
 import { watchForTotalLoss } from "./total-loss.ts";
 
 /** The watchdog ends the process after this long. Health checks and peers have timed out well before. */
@@ -173,13 +174,14 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   const grpc = openGrpc(config, certificates, telemetry);
   cleanup.push(grpc.close);
   const { authFile, ...outbound } = await openOutbound(config);
+  const readWebhookFiles = webhookFilesOf(config.webhooks, telemetry.log);
   const ports: Ports = {
     clock,
     timers,
     random: systemRandom,
     ...storePorts(data, store),
     ...certificatePorts(config, certificates, grpc),
-    sendWebhook: await openWebhooks(config, telemetry),
+    readWebhookFiles,
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
     ...outbound,
     deltaCodec: threadedDeltaCodec,
@@ -193,6 +195,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   cleanup.push(node.stop);
   if (config.isRescue === true) expectUsableAccounts(node, config.data);
   else if (config.follow !== undefined) expectNoMembers(node, config.data);
+  await loadWebhookFiles(config, node, readWebhookFiles, telemetry.log);
   const stopAuthFiles = await loadAuthFiles(config, node.operations.accounts, telemetry);
   cleanup.push(stopAuthFiles);
   await loadJwksFiles(config, node);

@@ -106,6 +106,8 @@ import { undelete } from "../registry/undelete/undelete.ts";
 import { undeleteRepository } from "../registry/undelete/undelete-repository.ts";
 import { undoDelete } from "../registry/undelete/undo-delete.ts";
 import { LayerReads } from "../registry/upstreams/layer-reads.ts";
+import { findDroppedWebhooks } from "../registry/webhooks/dropped-webhooks.ts";
+import { listWebhooks, testWebhook } from "../registry/webhooks/list-webhooks.ts";
 import { ManifestVersions } from "../storage/reader/manifest-versions.ts";
 import { TagListCache } from "../storage/reader/tag-list-cache.ts";
 import type { Parts } from "./parts.ts";
@@ -278,6 +280,9 @@ function clusterOperations(parts: Parts) {
   return {
     describeMembers: bind(describeMembers, { view: clusterView }),
     events: parts.events,
+    webhooks: parts.webhooks,
+    listWebhooks: bind(listWebhooks, { ...parts.core, webhooks: parts.webhooks }),
+    testWebhook: bind(testWebhook, { ...parts.core, webhooks: parts.webhooks }),
     workers: runtime.workers,
     outcomes: parts.outcomes,
     watchOutcomes: parts.watchOutcomes,
@@ -351,7 +356,14 @@ function policyOperations(parts: Parts) {
     policyAlerts: new PolicyAlerts({ self: storage.metadata.self, config, policy, accounts, placement }),
     policyHistory: new PolicyHistory(storage),
     advise: bind(advise, { policy, audit: parts.audit }),
-    applyPolicy: new ApplyPolicy({ ...core, config, accounts, pushedImages, addedKeys: parts.addedKeys }),
+    applyPolicy: new ApplyPolicy({
+      ...core,
+      config,
+      accounts,
+      pushedImages,
+      addedKeys: parts.addedKeys,
+      findDroppedWebhooks: bind(findDroppedWebhooks, { ...core, webhooks: parts.webhooks }),
+    }),
     countRuleCoverage: bind(countRuleCoverage, { ...runtime, ...storage }),
     describeScan,
     requestScan,

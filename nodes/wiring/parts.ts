@@ -16,6 +16,7 @@ import type { NodeConfig } from "../../shared/config/config.ts";
 import { fingerprintSettings } from "../../shared/config/region-settings.ts";
 import { hubRule } from "../../shared/config/sections/edge.ts";
 import { refusesInvitations } from "../../shared/config/sections/tls.ts";
+import { NODE_WEBHOOKS_FEATURE } from "../../shared/config/superseded/webhooks.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
 import { ADDED_KEYS, type AddedKeys, latestOf, protocolFor } from "../../shared/policy/added-keys.ts";
 import { secretUsesOf } from "../../shared/policy/secret-uses.ts";
@@ -100,6 +101,8 @@ import { UnfinishedUploads } from "../cluster/uploads/unfinished-uploads.ts";
 import { UnnamedBlobs } from "../cluster/uploads/unnamed-blobs.ts";
 import { HubUpstreams } from "../cluster/upstreams/hub-upstreams.ts";
 import { UpstreamAccess } from "../cluster/upstreams/upstream-access.ts";
+import { nodeWebhooksOf } from "../cluster/webhooks/node-webhooks.ts";
+import { Webhooks } from "../cluster/webhooks/webhooks.ts";
 import type { NodeInfo } from "../ports/peers.ts";
 import type { Pki } from "../ports/pki.ts";
 import type { Ports } from "../ports/ports.ts";
@@ -372,7 +375,7 @@ async function openMembers(
 async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const { config, isRescue, ports, runtime, core, ownInfo, access, region } = lower;
   const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, outcomes } = lower;
-  const { peers, certificateProblem, peerCertificateProblem, sendWebhook, upstreams, httpFetch } = ports;
+  const { peers, certificateProblem, peerCertificateProblem, upstreams, httpFetch } = ports;
   await addExpiryWorkers({ ...core, config });
   const feed = await ImageFeed.open(core);
   const accounts = await Accounts.open({
@@ -434,14 +437,25 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     retention: new Retention({ ...core, feed, pulls, edgeTable }),
     vulnerabilityIndex: await VulnerabilityIndex.open({ ...core, feed }),
     scrubBlobs: new ScrubBlobs({ ...core, ...config.storage }),
-    events: await Events.open({ ...core, sendWebhook }, config.webhooks),
+    ...(await openEvents(lower)),
   };
-  return { ...parts, departures: createDepartures(lower, accounts, parts.events) };
+  return { ...parts, departures: createDepartures(lower, accounts, parts.webhooks) };
 }
 
-function createDepartures(lower: Awaited<ReturnType<typeof openReplication>>, accounts: Accounts, events: Events) {
+async function openEvents({ core, config, ports, isRescue }: Awaited<ReturnType<typeof openReplication>>) {
+  const events = new Events(core);
+  const nodeWebhooks = nodeWebhooksOf(config.webhooks, ports.readWebhookFiles);
+  const log = { store: events.store, onExpired: events.onExpired };
+  const webhooks = await Webhooks.open({ ...core, ...log, sendWebhook: ports.sendWebhook, nodeWebhooks, isRescue });
+  return { events, webhooks };
+}
+
+function createDepartures(lower: Awaited<ReturnType<typeof openReplication>>, accounts: Accounts, webhooks: Webhooks) {
   const { core, config, drain, ports, ownInfo, pushes, region } = lower;
-  const losses = { events, findLosses: bind(findLosses, { ...core, events, accountDirectory: accounts.directory }) };
+  const losses = {
+    webhooks,
+    findLosses: bind(findLosses, { ...core, webhooks, accountDirectory: accounts.directory }),
+  };
   const others = { regionChecks: region.regionChecks, knownTokens: accounts.knownTokens, peers: ports.peers };
   return new Departures({ ...core, ...losses, ...others, config, drain, ownInfo, pushes });
 }
@@ -561,10 +575,10 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
 }
 
 function createClusterView(lower: ReturnType<typeof withDeltas>, { gate, alerts }: Security): ClusterView {
-  const { config, ports, runtime, members, core, ownInfo, transfers, upstreamAccess, sync, events, pulls } = lower;
+  const { config, ports, runtime, members, core, ownInfo, transfers, upstreamAccess, sync, webhooks, pulls } = lower;
   const { replicate, newNode, impairments, isolation, pushes, watchDisk, watchOutcomes, placement } = lower;
   const healthSources = { newNode, impairments, isolation, watchDisk, watchOutcomes, dialability: lower.dialability };
-  const workSources = { replicate, pushes, placement, events, upstreamAccess, sync, pulls };
+  const workSources = { replicate, pushes, placement, webhooks, upstreamAccess, sync, pulls };
   return new ClusterView({
     ...core,
     ...healthSources,
@@ -601,8 +615,9 @@ function withEdges(lower: Awaited<ReturnType<typeof openRegistry>>) {
   };
 }
 
-function* configuredFeatures({ readOnly, peers, scanner }: NodeConfig): Iterable<string> {
+function* configuredFeatures({ readOnly, peers, webhooks, scanner }: NodeConfig): Iterable<string> {
   if (scanner !== undefined) yield SCANNER_FEATURE;
+  if (webhooks.length > 0) yield NODE_WEBHOOKS_FEATURE;
   if (readOnly) yield READ_ONLY_FEATURE;
   if (peers?.tls?.caKeyFile !== undefined) yield CA_KEY_FEATURE;
   yield SELF_EVICTION_FEATURE;

@@ -57,6 +57,8 @@ import type { UnappliedOp as _meridian_v1_UnappliedOp, UnappliedOp__Output as _m
 import type { UnknownRegisters as _meridian_v1_UnknownRegisters, UnknownRegisters__Output as _meridian_v1_UnknownRegisters__Output } from './meridian/v1/UnknownRegisters.ts';
 import type { Want as _meridian_v1_Want, Want__Output as _meridian_v1_Want__Output } from './meridian/v1/Want.ts';
 import type { WantedOrigin as _meridian_v1_WantedOrigin, WantedOrigin__Output as _meridian_v1_WantedOrigin__Output } from './meridian/v1/WantedOrigin.ts';
+import type { WebhooksAnswer as _meridian_v1_WebhooksAnswer, WebhooksAnswer__Output as _meridian_v1_WebhooksAnswer__Output } from './meridian/v1/WebhooksAnswer.ts';
+import type { WebhooksRequest as _meridian_v1_WebhooksRequest, WebhooksRequest__Output as _meridian_v1_WebhooksRequest__Output } from './meridian/v1/WebhooksRequest.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
   new(...args: ConstructorParameters<Constructor>): Subtype;
@@ -121,6 +123,8 @@ export interface ProtoGrpcType {
       UnknownRegisters: MessageTypeDefinition<_meridian_v1_UnknownRegisters, _meridian_v1_UnknownRegisters__Output>
       Want: MessageTypeDefinition<_meridian_v1_Want, _meridian_v1_Want__Output>
       WantedOrigin: MessageTypeDefinition<_meridian_v1_WantedOrigin, _meridian_v1_WantedOrigin__Output>
+      WebhooksAnswer: MessageTypeDefinition<_meridian_v1_WebhooksAnswer, _meridian_v1_WebhooksAnswer__Output>
+      WebhooksRequest: MessageTypeDefinition<_meridian_v1_WebhooksRequest, _meridian_v1_WebhooksRequest__Output>
     }
   }
 }

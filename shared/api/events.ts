@@ -65,7 +65,7 @@ export const EventsQuerySchema = Type.Object({
 });
 
 export const WebhookStatusSchema = Type.Object({
-  endpoint: text("Number and origin of the endpoint; the rest of a URL may be secret."),
+  endpoint: text("The webhook's name; for one of the node's configuration, its number and origin."),
   failures: count("Attempts that have failed since the last success."),
   waitingSince: optionalText("Time of the oldest event that could not be delivered."),
   error: optionalText("Why the last attempt failed."),
@@ -74,7 +74,7 @@ export const WebhookStatusSchema = Type.Object({
 export type WebhookStatusJson = Static<typeof WebhookStatusSchema>;
 
 export const LateEventsSchema = Type.Object({
-  worker: text("resident-events, which records image.resident, or webhook-N for endpoint N."),
+  worker: text("resident-events, which records image.resident, or webhook-NAME."),
   delayMs: Type.Number({ minimum: 0, description: "How long the oldest event has been waiting." }),
 });
 export type LateEventsJson = Static<typeof LateEventsSchema>;

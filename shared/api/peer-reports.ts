@@ -5,6 +5,7 @@ import { tryParseJson } from "../encoding/try-parse-json.ts";
 import { type AlertJson, AlertSchema, type CertificateJson, CertificateSchema } from "./cluster.ts";
 import { type SyncReport, SyncReportsSchema } from "./sync.ts";
 import { type UpstreamReport, UpstreamReportsSchema } from "./upstreams.ts";
+import { type WebhookReport, WebhookReportsSchema } from "./webhooks.ts";
 
 const CERTIFICATES = Type.Array(CertificateSchema);
 
@@ -26,4 +27,9 @@ export function parseAlerts(json: string): readonly AlertJson[] | undefined {
 export function parseCertificates(json: string): readonly CertificateJson[] | undefined {
   const certificates = tryParseJson(Buffer.from(json));
   return Check(CERTIFICATES, certificates) ? certificates : undefined;
+}
+
+export function parseWebhookReports(json: string): readonly WebhookReport[] | undefined {
+  const reports = tryParseJson(Buffer.from(json));
+  return Check(WebhookReportsSchema, reports) ? reports : undefined;
 }

@@ -47,7 +47,13 @@ export const PolicyHistorySchema = Type.Object({
 });
 export type PolicyHistoryJson = Static<typeof PolicyHistorySchema>;
 
-export const ApplyPolicySchema = strictObject({ text: TEXT, ifRevision: IF_REVISION });
+export const ApplyPolicySchema = strictObject({
+  text: TEXT,
+  ifRevision: IF_REVISION,
+  force: Type.Optional(
+    flag("Apply the first `webhooks` section although it ends webhooks of the nodes' configuration."),
+  ),
+});
 export const RollbackPolicySchema = strictObject({ version: Type.Optional(SELECTOR), ifRevision: IF_REVISION });
 
 const REMOVED_PROTECTION = Type.Object({ section: Type.String(), message: Type.String() });

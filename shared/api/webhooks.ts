@@ -5,6 +5,9 @@ import { count, flag, listOf, oneOf, optionalList, optionalText, text } from "./
 
 export const WEBHOOK_FORMATS = ["cloudevents", "slack"] as const;
 
+/** The type of the event that a test sends. No real event has it, so a receiver does not act on it by mistake. */
+export const SAMPLE_EVENT_TYPE = "webhook.test";
+
 const AnswerSchema = Type.Object({
   at: text("When the attempt ended."),
   ok: flag("Whether the receiver answered with a status from 200 to 299."),
@@ -36,6 +39,9 @@ const DESCRIPTION_FIELDS = {
   events: optionalList(Type.String(), "The types that it gets. Absent for all."),
   match: optionalText("Its glob on repositories."),
 };
+
+const DescriptionSchema = Type.Object(DESCRIPTION_FIELDS);
+export type WebhookDescription = Static<typeof DescriptionSchema>;
 
 const WebhookSchema = Type.Object({
   ...DESCRIPTION_FIELDS,
@@ -70,7 +76,7 @@ export type WebhookTestJson = Static<typeof WebhookTestSchema>;
 /** What a node tells another of its webhooks. A URL can be guessed from its `fingerprint`, so only members get that. */
 export const WebhookReportsSchema = Type.Array(
   Type.Object({
-    webhook: Type.Object(DESCRIPTION_FIELDS),
+    webhook: DescriptionSchema,
     delivery: DeliverySchema,
     fingerprint: Type.Optional(Type.String()),
   }),

@@ -19,7 +19,7 @@ import { STORAGE } from "./sections/storage.ts";
 import { SWITCHES } from "./sections/switches.ts";
 import { TLS } from "./sections/tls.ts";
 import { UPSTREAMS } from "./sections/upstreams.ts";
-import { WEBHOOKS } from "./sections/webhooks.ts";
+import { WEBHOOKS } from "./superseded/webhooks.ts";
 
 export const SECTIONS = IDENTITY.and(LISTEN)
   .and(JOIN)

@@ -3,7 +3,7 @@ import type { ClusterJson, LagJson, MemberJson, SettingsDifferenceJson } from ".
 import { describeInability } from "../cluster/checked-operations.ts";
 import { formatDuration, pluralize } from "../format.ts";
 import { type Alert, critical, GATE_WITHOUT_SCANNER, warning } from "./alert.ts";
-import { RESIDENT_EVENTS_WORKER } from "./late-events.ts";
+import { RESIDENT_EVENTS_WORKER, webhookWorkerOf } from "./late-events.ts";
 import { hasReported, isFormerMember, nameOf } from "./members.ts";
 import { describeRefusedPulls } from "./refused-pulls.ts";
 
@@ -115,7 +115,7 @@ function* eventAlerts({ node, webhooks = [], lateEvents = [] }: MemberJson, owne
     yield warning("webhook-rejected", `${name} rejected ${pluralize(rejected, "event")}`, { node, advice });
   }
   for (const { worker, delayMs } of lateEvents) {
-    const webhook = webhooks.find((_, index) => worker === `webhook-${index + 1}`);
+    const webhook = webhooks.find(({ endpoint }) => worker === webhookWorkerOf(endpoint));
     if (webhook !== undefined && webhook.failures > 0) continue;
     const eventsLabel = worker === RESIDENT_EVENTS_WORKER ? "image.resident events" : "events";
     const [events, advice] =

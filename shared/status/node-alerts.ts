@@ -1,4 +1,5 @@
 /** Alerts about what only the answering node reports: its changes, policy, background work and robots. */
+
 import type { ClusterJson } from "../api/cluster.ts";
 import type { GcState } from "../api/gc.ts";
 import type { WorkerJson } from "../api/workers.ts";
@@ -6,6 +7,7 @@ import { formatSize, pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 import { RENEWAL_WORKER } from "./certificates.ts";
 import { describeFrozenQuota } from "./frozen-text.ts";
+import { webhookWorkerOf } from "./late-events.ts";
 
 /** Fewer consecutive failures raise no alert, because a retry may succeed. */
 const WORKER_FAILURES_MIN = 3;
@@ -64,7 +66,9 @@ export function* policyAlerts(cluster: ClusterJson): Iterable<Alert> {
 export function* workAlerts(cluster: ClusterJson): Iterable<Alert> {
   const { node, workers = [], webhooks = [], scrub, gc } = cluster;
   // A webhook whose endpoint fails has an alert of its own, and so has renewal.
-  const reported = new Set(webhooks.flatMap(({ failures }, index) => (failures > 0 ? `webhook-${index + 1}` : [])));
+  const reported = new Set(
+    webhooks.flatMap(({ failures, endpoint }) => (failures > 0 ? webhookWorkerOf(endpoint) : [])),
+  );
   reported.add(RENEWAL_WORKER);
   for (const worker of workers.filter(({ name, failures }) => failures >= WORKER_FAILURES_MIN && !reported.has(name))) {
     const summary = `worker ${worker.name} has failed ${worker.failures} times in a row`;

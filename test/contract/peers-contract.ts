@@ -159,6 +159,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
           await plain.lastPulls(REPO, [LAYER, LAYER], NEVER),
         );
         expect(await link.clusterKeys(["a", "b"], NEVER)).toEqual(await plain.clusterKeys(["a", "b"], NEVER));
+        expect(await link.webhooks("chat", NEVER)).toEqual(await plain.webhooks("chat", NEVER));
         expect(await link.demand(REPO, NEVER)).toEqual(await plain.demand(REPO, NEVER));
         for (const after of [undefined, REPO]) {
           expect(await link.repositoryPulls(after, NEVER)).toEqual(await plain.repositoryPulls(after, NEVER));

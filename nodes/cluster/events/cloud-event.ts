@@ -7,7 +7,11 @@ export function cloudEventOf({ id, type, timeMs, data }: RegistryEvent, cluster:
   const reference = tag === undefined ? `@${digest}` : `:${tag}`;
   const subject = repository === undefined ? peerRegion : repository + reference;
   const time = new Date(timeMs).toISOString();
-  return { specversion: "1.0", id, source: `/meridian/${cluster}`, type, subject, time, data };
+  return { specversion: "1.0", id, source: sourceOf(cluster), type, subject, time, data };
+}
+
+export function sourceOf(cluster: string): string {
+  return `/meridian/${cluster}`;
 }
 
 export type EventFilter = (event: Pick<EventJson, "type" | "data">) => boolean;

@@ -7,8 +7,7 @@ import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { Notifier } from "../runtime/notifier.ts";
-import type { Worker } from "../runtime/worker.ts";
-import { STORE_RETRY_MS } from "./webhook-delivery.ts";
+import { RETRY_PAUSE_MS_MAX, type Worker } from "../runtime/worker.ts";
 
 /** Long enough that a start of this node, or a broken connection, is not reported as an outage. */
 const UNREACHABLE_MS_MIN = 5_000;
@@ -22,7 +21,7 @@ export type RegionWatchDeps = Pick<Ports, "clock" | "timers"> & {
 
 export class RegionWatch implements Worker {
   readonly name = "region-events";
-  readonly retryMs = (): number => STORE_RETRY_MS;
+  readonly retryMs = (): number => RETRY_PAUSE_MS_MAX;
   readonly #deps: RegionWatchDeps;
   readonly #changed = new Notifier();
   /** When each region that is unreachable, and not yet reported, counts as down. */

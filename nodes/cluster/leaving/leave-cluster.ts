@@ -19,7 +19,6 @@ import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
 import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
-import type { Events } from "../events/events.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
@@ -28,6 +27,7 @@ import { areHistoriesHandedOver } from "../replication/copy-histories.ts";
 import { syncBarrier } from "../replication/sync-barrier.ts";
 import { unlessAborted, withTimeout } from "../runtime/deadline.ts";
 import type { KeyRing } from "../secrets/key-ring.ts";
+import type { Webhooks } from "../webhooks/webhooks.ts";
 import { HandOverBlobs } from "./hand-over-blobs.ts";
 import { HandOverPolicy, type HandOverPolicyDeps } from "./hand-over-policy.ts";
 
@@ -46,7 +46,7 @@ export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> &
     readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "checked">;
     readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
     readonly membership: Pick<Membership, "members" | "announceLeave" | "hasLeft">;
-    readonly events: Pick<Events, "awaitDeliveries">;
+    readonly webhooks: Pick<Webhooks, "awaitDeliveries">;
     readonly findLosses: (alsoLeaving: readonly NodeId[]) => readonly string[];
   };
 
@@ -148,7 +148,7 @@ export class LeaveCluster {
 
   /** Only the node where an event happened sends it, so no other node would. @throws {RegistryError} `UNAVAILABLE` */
   async #deliverEvents({ timeoutMs, isForced }: LeaveOptions, signal: AbortSignal): Promise<void> {
-    const [behind] = await this.#deps.events.awaitDeliveries({ timeoutMs, skipsFailing: isForced }, signal);
+    const [behind] = await this.#deps.webhooks.awaitDeliveries({ timeoutMs, skipsFailing: isForced }, signal);
     if (behind === undefined || isForced) return;
     const reason = behind.error === undefined ? "" : ` (${behind.error})`;
     throw retryLaterError(`events still wait for webhook ${behind.endpoint}${reason}`);

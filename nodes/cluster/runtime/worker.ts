@@ -7,6 +7,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { pause } from "./deadline.ts";
+import type { Notifier } from "./notifier.ts";
 import { alignDelayMs } from "./schedule.ts";
 import { Tasks } from "./tasks.ts";
 
@@ -34,6 +35,8 @@ export type Worker = {
   readonly retry?: Backoff;
   /** Overrides `retry` with a custom delay, independent of the failure count. */
   readonly retryMs?: () => number;
+  /** Its notifications end the pause after a failure. */
+  readonly retryEarly?: Notifier;
   /** Called at shutdown, after every worker has finished its last step. */
   readonly close?: () => Promise<void>;
   /** Whether `close` is also called when the start of the node has failed. */
@@ -56,6 +59,9 @@ export type WorkerStatus = {
 
 type Entry = {
   readonly worker: Worker;
+  /** Aborts when the node stops, or the worker is removed. */
+  readonly signal: AbortSignal;
+  running?: Promise<void>;
   state: WorkerStatus["state"];
   lastError: WorkerStatus["lastError"];
   failures: number;
@@ -65,7 +71,7 @@ type WorkersDeps = Pick<Ports, "clock" | "timers" | "telemetry">;
 
 export class Workers {
   readonly #deps: WorkersDeps;
-  readonly #entries: Entry[] = [];
+  #entries: Entry[] = [];
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
   #isStarted = false;
@@ -84,9 +90,19 @@ export class Workers {
   }
 
   add(worker: Worker): void {
-    const entry: Entry = { worker, state: "idle", lastError: undefined, failures: 0 };
-    this.#entries.push(entry);
-    if (this.#isStarted) this.#tasks.begin(async () => await this.#run(entry));
+    this.#add(worker, this.signal);
+  }
+
+  /** Returns the function that aborts the worker's step, waits for that, and removes its status and metrics. */
+  addRemovable(worker: Omit<Worker, "close">): () => Promise<void> {
+    const removal = new AbortController();
+    const entry = this.#add(worker, AbortSignal.any([this.signal, removal.signal]));
+    return async () => {
+      removal.abort(new Error("the worker was removed"));
+      await entry.running;
+      this.#entries = this.#entries.filter((other) => other !== entry);
+      this.#removeMetrics(worker.name);
+    };
   }
 
   /** Adds a worker that pauses for `periodMs` after each step, or up to a second less: see `alignDelayMs`. */
@@ -108,7 +124,7 @@ export class Workers {
 
   start(): void {
     this.#isStarted = true;
-    for (const entry of this.#entries) this.#tasks.begin(async () => await this.#run(entry));
+    for (const entry of this.#entries) this.#begin(entry);
   }
 
   /** Closes the workers in the reverse order of `add`, so each may still use its dependencies. */
@@ -141,19 +157,33 @@ export class Workers {
     );
   }
 
+  #add(worker: Worker, signal: AbortSignal): Entry {
+    const entry: Entry = { worker, signal, state: "idle", lastError: undefined, failures: 0 };
+    this.#entries.push(entry);
+    if (this.#isStarted) this.#begin(entry);
+    return entry;
+  }
+
+  #begin(entry: Entry): void {
+    this.#tasks.begin(async () => {
+      entry.running = this.#run(entry);
+      await entry.running;
+    });
+  }
+
   async #run(entry: Entry): Promise<void> {
     const { timers } = this.#deps;
-    const { worker } = entry;
-    const { signal } = this;
+    const { worker, signal } = entry;
     this.#setState(entry, "idle");
     if (worker.startDelayMs !== undefined) await pause(timers, worker.startDelayMs, signal);
     while (!signal.aborted && entry.state !== "done") {
       try {
         await this.#step(entry);
       } catch (cause) {
-        if (this.signal.aborted && !(cause instanceof InvariantError)) return;
+        if (entry.signal.aborted && !(cause instanceof InvariantError)) return;
         this.#recordFailure(entry, cause);
-        await pause(timers, worker.retryMs?.() ?? backoffMs(worker.retry ?? RETRY, entry.failures), signal);
+        const delayMs = worker.retryMs?.() ?? backoffMs(worker.retry ?? RETRY, entry.failures);
+        await (worker.retryEarly?.nextWithin(timers, delayMs, signal) ?? pause(timers, delayMs, signal));
       }
     }
   }
@@ -163,12 +193,12 @@ export class Workers {
     const { clock, timers } = this.#deps;
     const startedMs = clock.monotonicMs();
     if (entry.state === "idle") this.#setState(entry, "busy");
-    const progress = await entry.worker.work(this.signal);
+    const progress = await entry.worker.work(entry.signal);
     entry.failures = 0;
     this.#setState(entry, progress);
-    if (progress === "idle") await entry.worker.waitForWork(this.signal);
+    if (progress === "idle") await entry.worker.waitForWork(entry.signal);
     if (progress !== "busy") return;
-    await pause(timers, Math.min(THROTTLE_MS_MAX, Math.max(1, clock.monotonicMs() - startedMs)), this.signal);
+    await pause(timers, Math.min(THROTTLE_MS_MAX, Math.max(1, clock.monotonicMs() - startedMs)), entry.signal);
   }
 
   /** Rethrows an `InvariantError`, which is a bug and ends the process. */
@@ -184,6 +214,17 @@ export class Workers {
     telemetry.count("meridian_worker_errors_total", { worker });
     telemetry.set("meridian_worker_last_error_timestamp_seconds", { worker }, entry.lastError.atMs / 1000);
     this.#setState(entry, "failing");
+  }
+
+  #removeMetrics(worker: string): void {
+    const { telemetry } = this.#deps;
+    for (const state of ["busy", "idle", "done", "failing"]) {
+      telemetry.set("meridian_worker_state", { worker, state }, undefined);
+}
+    telemetry.set("meridian_worker_backlog", { worker }, undefined);
+    telemetry.set("meridian_worker_last_error_timestamp_seconds", { worker }, undefined);
+    telemetry.set("meridian_event_delay_seconds", { worker }, undefined);
+    telemetry.remove?.("meridian_worker_errors_total", { worker });
   }
 
   #setState(entry: Entry, state: Entry["state"]): void {

@@ -27,7 +27,6 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerAcceptance } from "../bucket/peer-acceptance.ts";
 import { type SmallBlobsDeps, spreadSmallBlobs } from "../bucket/small-blobs.ts";
 import type { DrillLeases } from "../drills/drill-leases.ts";
-import type { Events } from "../events/events.ts";
 import type { LateEvents } from "../events/late-events.ts";
 import { writeRefusal } from "../health/health-checks.ts";
 import type { WatchDialability } from "../health/watch-dialability.ts";
@@ -53,6 +52,7 @@ import type { SyncWork } from "../sync/sync-work.ts";
 import { type FindReadersDeps, findReaders } from "../transfer/find-readers.ts";
 import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
+import type { Webhooks } from "../webhooks/webhooks.ts";
 import { describeImage } from "./describe-image.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
 import { type NodeAnswer, partsWithoutHolder, replicationOf } from "./image-replication.ts";
@@ -94,7 +94,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "ce
     "images" | "map" | "repairDelay" | "fill" | "endDeferral" | "attachmentsOf" | "report" | "keepPromises"
   >;
   readonly policy: Pick<PolicyView, "current">;
-  readonly events: Pick<Events, "webhooks">;
+  readonly webhooks: Pick<Webhooks, "status">;
   readonly lateEvents: Pick<LateEvents, "list">;
   readonly upstreamAccess: { readonly counters: Pick<UpstreamCounters, "report"> };
   readonly sync: Pick<SyncWork, "reports">;
@@ -198,7 +198,7 @@ export class ClusterView {
     const { ownInfo, metadata, directory, watchDisk, newNode, impairments, watchOutcomes, clock } = this.#deps;
     const parked = VersionVector.upto(metadata.quarantined().map(({ origin, upto }) => [origin, upto]));
     parked.merge(metadata.failedBatch()?.ops ?? new VersionVector());
-    const webhooks = this.#deps.events.webhooks();
+    const webhooks = this.#deps.webhooks.status();
     const lateEvents = this.#deps.lateEvents.list();
     const upstreams = this.#deps.upstreamAccess.counters.report();
     const sync = this.#deps.sync.reports();

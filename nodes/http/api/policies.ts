@@ -91,7 +91,10 @@ export const POLICY_ROUTES: readonly Route[] = [
       if (tooOld !== undefined) warnings.push({ section: "security", message: tooOld });
       if (isLocal) warnings.push(...omittedFromLocalPlan(policy, current));
       if (text !== undefined) warnings.push(...(await operations.policyHistory.state()).conflicts.map(replacesLoser));
-      const removedProtections = operations.applyPolicy.removedBy(policy);
+      const removedProtections = [
+        ...operations.applyPolicy.removedBy(policy),
+        ...(await operations.applyPolicy.droppedBy(policy)),
+      ];
       await timers.sleep(0, signal);
       const { ring } = operations.placement.map;
       const members = ring.membersIn(ring.regions);

@@ -14,7 +14,7 @@ type Branch = { series: Series | undefined; readonly children: Map<unknown, Bran
 export class BufferedCounter {
   readonly #counter: Counter;
   readonly #root = newBranch();
-  readonly #series: Series[] = [];
+  readonly #series = new Set<Series>();
 
   constructor(options: CounterConfiguration<string>) {
     this.#counter = new Counter<string>({ ...options, collect: () => this.#flush() });
@@ -23,17 +23,30 @@ export class BufferedCounter {
   /** @throws for an unknown label, or an amount that is negative or not finite. */
   inc(labels: Labels, amount: number): void {
     invariant(amount >= 0 && Number.isFinite(amount), "a counter grows by a finite amount");
-    let branch = this.#root;
-    for (const name of Object.keys(labels)) branch = childOf(childOf(branch, name), labels[name]);
+    const branch = this.#branchOf(labels);
     branch.series ??= this.#addSeries({ ...labels });
     branch.series.amount += amount;
+  }
+
+  /** `labels` must have the order that `inc` got. */
+  remove(labels: Labels): void {
+    const branch = this.#branchOf(labels);
+    if (branch.series !== undefined) this.#series.delete(branch.series);
+    branch.series = undefined;
+    this.#counter.remove(labels);
+  }
+
+  #branchOf(labels: Labels): Branch {
+    let branch = this.#root;
+    for (const name of Object.keys(labels)) branch = childOf(childOf(branch, name), labels[name]);
+    return branch;
   }
 
   #addSeries(labels: Labels): Series {
     // prom-client checks the labels here, and not during a scrape.
     this.#counter.inc(labels, 0);
     const series = { labels, amount: 0 };
-    this.#series.push(series);
+    this.#series.add(series);
     return series;
   }
 

@@ -48,6 +48,10 @@ export class Metrics implements Omit<Telemetry, "log"> {
     else gauge.set(labels, value);
   };
 
+  readonly remove = (metric: CounterName, labels: Labels): void => {
+    expectDeclared(this.#counters.get(metric), metric).remove(labels);
+  };
+
   readonly observe = (metric: HistogramName, labels: Labels, value: number): void => {
     expectDeclared(this.#histograms.get(metric), metric).observe(labels, value);
   };

@@ -18,6 +18,7 @@ export function telemetryOf(log: Log, metrics: Metrics): Telemetry {
     log: log.log,
     count: (metric, labels, amount) => recordSafely(metric, () => metrics.count(metric, labels, amount)),
     set: (metric, labels, value) => recordSafely(metric, () => metrics.set(metric, labels, value)),
+    remove: (metric, labels) => recordSafely(metric, () => metrics.remove(metric, labels)),
     observe: (metric, labels, value) => recordSafely(metric, () => metrics.observe(metric, labels, value)),
   };
 }

@@ -12,7 +12,6 @@ import { unhealthyEdgesOf } from "../../../shared/status/edges.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Copies } from "../../cluster/census/copies.ts";
 import type { listEdges } from "../../cluster/edges/describe-edges.ts";
-import type { Events } from "../../cluster/events/events.ts";
 import type { Collector } from "../../cluster/gc/collector.ts";
 import type { WatchOutcomes } from "../../cluster/health/watch-outcomes.ts";
 import type { Drain } from "../../cluster/membership/drain.ts";
@@ -20,6 +19,7 @@ import type { Retention } from "../../cluster/retention/retention.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Secrets } from "../../cluster/secrets/secrets.ts";
 import type { UnfinishedUploads } from "../../cluster/uploads/unfinished-uploads.ts";
+import type { Webhooks } from "../../cluster/webhooks/webhooks.ts";
 import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
 import type { ManageTeamRobots } from "../accounts/manage-team-robots.ts";
 import type { DescribeInUse, Viewer } from "../in-use/describe-in-use.ts";
@@ -57,7 +57,7 @@ type Deps = {
   readonly describeSync: Pick<DescribeSync, "rulesIn">;
   readonly drain: Pick<Drain, "isDrained">;
   readonly endingExceptions: Pick<EndingExceptions, "alerts">;
-  readonly events: Pick<Events, "webhooks">;
+  readonly webhooks: Pick<Webhooks, "status">;
   readonly gc: Pick<Collector, "state">;
   readonly knownEdges: () => ReturnType<typeof listEdges>;
   readonly listQuotas: Bound<typeof listQuotas>;
@@ -136,7 +136,7 @@ export async function describeCluster(
       policyConflict: (history?.conflicts ?? []).length > 0 ? (true as const) : undefined,
       parked: unlessEmpty(deps.releaseOrigin.list().map(quarantinedJson)),
       unapplied: unlessEmpty(deps.listUnapplied().map(unappliedJson)),
-      webhooks: unlessEmpty(deps.events.webhooks()),
+      webhooks: unlessEmpty(deps.webhooks.status()),
     }),
   };
 }

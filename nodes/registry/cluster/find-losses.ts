@@ -14,9 +14,9 @@ import { caveatsOf } from "../../../shared/policy/analysis.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { gatesLosingScanner } from "../../../shared/policy/unscannable-gates.ts";
 import type { AccountDirectory } from "../../cluster/accounts/account-directory.ts";
-import type { Events } from "../../cluster/events/events.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { hasScanner } from "../../cluster/scanning/scan-owner.ts";
+import type { Webhooks } from "../../cluster/webhooks/webhooks.ts";
 
 const NAMES_SHOWN_MAX = 5;
 
@@ -24,7 +24,7 @@ type FindLossesDeps = {
   readonly membership: Pick<Membership, "members">;
   readonly policy: Pick<PolicyView, "current">;
   readonly accountDirectory: Pick<AccountDirectory, "namesProvidedBy">;
-  readonly events: Pick<Events, "webhooks">;
+  readonly webhooks: Pick<Webhooks, "status">;
 };
 
 /** Describes each loss, if the members `alsoLeaving` go too. */
@@ -73,8 +73,8 @@ function* lostLogins(
   if (lost.length > 0) yield `the logins that only its htpasswd file or OIDC rules have: ${listSome(lost)}`;
 }
 
-function* lostEvents({ events }: FindLossesDeps): Generator<string> {
-  for (const { endpoint, failures, waitingSince, error } of events.webhooks()) {
+function* lostEvents({ webhooks }: FindLossesDeps): Generator<string> {
+  for (const { endpoint, failures, waitingSince, error } of webhooks.status()) {
     if (failures > 0) yield `the events since ${waitingSince} that wait for webhook ${endpoint}: ${error}`;
   }
 }

@@ -45,6 +45,8 @@ export type ApplyPolicyRequest = {
   /** Optimistic lock: the change is refused unless this is still the current revision. */
   readonly ifRevision?: string | undefined;
   readonly rollbackOf?: number;
+  /** Accepts that webhooks of the members' configuration end. */
+  readonly force?: boolean | undefined;
 };
 
 export type AppliedPolicy = {
@@ -65,6 +67,7 @@ export type ApplyPolicyDeps = MemberSources &
     readonly policy: PolicyView;
     readonly addedKeys: AddedKeys;
     readonly pushedImages: Pick<PushedImages, "problemsOf">;
+    readonly findDroppedWebhooks: (draft: Policy) => Promise<readonly string[]>;
   };
 
 const CONFIRM_TIMEOUT_MS = 3_000;
@@ -127,6 +130,11 @@ export class ApplyPolicy {
     return draft === current ? [] : removedProtections(current, draft, this.regions());
   }
 
+  /** Lists the webhooks of the members' configuration that `draft` would end. */
+  async droppedBy(draft: Policy): Promise<RemovedProtectionJson[]> {
+    return (await this.#deps.findDroppedWebhooks(draft)).map(droppedWebhookJson);
+  }
+
   /** Returns warnings about a valid policy that replaces `before`, such as of a rule shadowed by an earlier one. */
   warningsOf(policy: Policy, before = this.#deps.policy.current()): PolicyWarningJson[] {
     const { config, floor } = this.#deps;
@@ -145,13 +153,15 @@ export class ApplyPolicy {
   /**
    * Replaces every version that is known here, which resolves a conflict. An unchanged text creates no new version.
    * @throws {RegistryError} as `validate` does, also for an empty text in place of rules; 409 while a seed has
-   * never answered, or a member cannot read a key; 412 when `ifRevision` is not in force.
+   * never answered, a member cannot read a key, or a webhook would be dropped without `force`; 412 when `ifRevision` is not in force.
    */
-  async run({ text: rawText, actor, ifRevision, rollbackOf }: ApplyPolicyRequest): Promise<AppliedPolicy> {
+  async run({ text: rawText, actor, ifRevision, rollbackOf, force }: ApplyPolicyRequest): Promise<AppliedPolicy> {
     const { metadata, clock } = this.#deps;
     expectSeedsAnswered(this.#deps, "apply the policy");
     const { text, value } = await this.#validateForApply(rawText, rollbackOf);
-    const removed = this.removedBy(value);
+    const dropped = await this.#deps.findDroppedWebhooks(value);
+    if (dropped.length > 0 && force !== true) throw droppedWebhooksError(dropped);
+    const removed = [...this.removedBy(value), ...dropped.map(droppedWebhookJson)];
 
     const { result, token } = await metadata.transact(actor, async (transaction) => {
       const versions = policyVersionsOf(await transaction.document(POLICY, POLICY_NAME));
@@ -265,6 +275,16 @@ async function newRootProblems({ document: { trustedRoot } }: Policy, current: P
   // Imported lazily, so that a node without a keyless rule starts without the library.
   const { trustedRootProblems } = await import("../../../shared/security/trust-material.ts");
   return trustedRootProblems(trustedRoot);
+}
+
+function droppedWebhookJson(dropped: string): RemovedProtectionJson {
+  return { section: "webhooks", message: `the first webhooks section drops ${dropped}` };
+}
+
+function droppedWebhooksError(dropped: readonly string[]): RegistryError {
+  const message = `the first webhooks section ends those of the nodes' configuration, and would drop ${dropped.join("; ")}`;
+  const hint = "add a webhook with the same URL, as meridian config migrate prints it; --force accepts the loss";
+  return new RegistryError("UNSUPPORTED", { dropped, hint }, { status: 409, message });
 }
 
 function invalidPolicy(detail: { readonly mistakes: readonly Diagnostic[]; readonly hint?: string }): RegistryError {

@@ -78,6 +78,18 @@ export class EventWriter {
     this.#rows.put(keys.EVENT_CURSORS.row(consumer), encodeNumber(position));
   }
 
+  /** Also forgets the rejections of an earlier consumer of this name. */
+  beginConsumer(consumer: string, addedMs: number): void {
+    this.#rows.put(keys.EVENT_CONSUMERS_ADDED.row(consumer), encodeNumber(addedMs));
+    this.#rows.delete(keys.EVENT_REJECTIONS.row(consumer));
+  }
+
+  removeConsumer(consumer: string): void {
+    for (const table of [keys.EVENT_CURSORS, keys.EVENT_CONSUMERS_ADDED, keys.EVENT_REJECTIONS]) {
+      this.#rows.delete(table.row(consumer));
+    }
+  }
+
   /** The rejection is stored in the event's row, so it expires with the event, even under a release that ignores it. */
   async markRejected(seq: number, by: string): Promise<void> {
     const stored = await this.#rows.get(keys.EVENTS.row(seq));

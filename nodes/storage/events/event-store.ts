@@ -62,6 +62,17 @@ export class EventStore {
     return row === undefined ? undefined : decodeRejections(row);
   }
 
+  /** Lists those that have a position. */
+  async consumers(): Promise<readonly string[]> {
+    const { all } = keys.EVENT_CURSORS;
+    return await Array.fromAsync(this.#view.rows(all), ({ key }) => keys.keyOf(key).slice(all.from.length, -1));
+  }
+
+  async addedMsOf(consumer: string): Promise<number | undefined> {
+    const row = await this.#view.get(keys.EVENT_CONSUMERS_ADDED.row(consumer));
+    return row === undefined ? undefined : decodeNumber(row);
+  }
+
   async positionOf(consumer: string): Promise<number | undefined> {
     const row = await this.#view.get(keys.EVENT_CURSORS.row(consumer));
     return row === undefined ? undefined : decodeNumber(row);

@@ -181,6 +181,8 @@ export const EVENTS_HEAD: Key = "Whead\0";
 /** When the node first started on this store, if that was empty or restored. Absent if an older release did. */
 export const EVENTS_BEGAN: Key = "Wbegan\0";
 export const EVENT_CURSORS = table<[consumer: string]>("Wconsumer\0", 1);
+/** When the policy got the webhook to which the cursor of this name belongs. */
+export const EVENT_CONSUMERS_ADDED = table<[consumer: string]>("Wadded\0", 1);
 export const EVENT_REJECTIONS = table<[consumer: string]>("Wrejections\0", 1);
 export const UNREACHABLE_REGIONS: Key = "Wregions\0";
 /** Images for which this node has recorded `image.resident`. */

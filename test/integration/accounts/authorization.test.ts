@@ -72,7 +72,10 @@ const TABLE: readonly (readonly [RegExp, Allowed])[] = [
   [/\/v1\/access\/(grant|revoke)$/, inTeam()],
   [/\/v1\/(access|policies)\/test$/, viewers],
   [/^GET \/api\/v1\/(audit|robots)$/, () => [...VIEWERS, "watcher", "owner"]],
-  [/^GET \/api\/v1\/(policies.*|users|groups|access\/files.*|edges|sync|copies\/last|region-loss)$/, () => VIEWERS],
+  [
+    /^GET \/api\/v1\/(policies.*|users|groups|access\/files.*|edges|sync|webhooks|copies\/last|region-loss)$/,
+    () => VIEWERS,
+  ],
   [/\/v1\/(policies|retention)\/plan$/, () => VIEWERS],
   [/\/v1\/logins(\/<id>)?$/, () => ACCOUNTS],
   [/\/v1\/edge-reports$/, () => ACCOUNTS],

@@ -37,16 +37,15 @@ const { path: folder } = stack.adopt(await temporaryFolder(), async ({ remove })
 const other = stack.use(await startScriptedServer(() => ({ status: 404 })));
 const receiver = stack.use(await startScriptedServer(() => ({ status: 500 })));
 const upstreamAuth = btoa(`site:${MARK}`);
-const [upstreamAuthFile, secretFile] = [join(folder, "auth.json"), join(folder, "secret")];
+const upstreamAuthFile = join(folder, "auth.json");
 await writeFile(upstreamAuthFile, JSON.stringify({ auths: { [other.host]: { auth: upstreamAuth } } }));
-await writeFile(secretFile, MARK.repeat(4));
-const webhooks = [{ url: `http://${receiver.host}/${MARK}?token=${MARK}`, secretFile }];
-const node = stack.use(await startSecuredNode({ config: { upstreamAuthFile, webhooks } }));
+const node = stack.use(await startSecuredNode({ config: { upstreamAuthFile } }));
 const { admin } = node;
 
 const POLICY = {
   upstreams: [{ prefix: "cache", url: `http://${other.host}` }],
   quotas: [{ match: "**", size: "1GiB" }],
+  webhooks: [{ name: "hook", urlSecret: "url", signingSecret: "key" }],
 };
 const DRAFT = JSON.stringify({
   upstreams: [{ ...POLICY.upstreams[0], follow: [{ match: "base", prune: true }] }],
@@ -60,6 +59,8 @@ expectStatus(await admin.send("DELETE", "/v2/team/app/manifests/deleted"), 202);
 const ciToken = tokenIn(await admin.api("POST", "robots", { name: "ci", within: "team/**" }));
 expect(await admin.access("grant ci pull team/**")).toBe(200);
 for (const [method, path, json] of [
+  ["PUT", "secrets/url", { value: `http://${receiver.host}/${MARK}?token=${MARK}` }],
+  ["PUT", "secrets/key", { value: MARK.repeat(4) }],
   ["PUT", "policies", { text: JSON.stringify(POLICY) }],
   ["POST", "users", { name: "ann", password: MARK }],
   ["POST", "groups/add", { group: "team", members: ["ann"] }],

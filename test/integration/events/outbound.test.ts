@@ -3,7 +3,7 @@ import { createServer } from "node:http";
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { HttpClient } from "../../../nodes/platform/outbound/http-client.ts";
-import { openWebhookSender } from "../../../nodes/platform/outbound/webhook-sender.ts";
+import { createWebhookSender } from "../../../nodes/platform/outbound/webhook-sender.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { USER_AGENT } from "../../../shared/version.ts";
 import { startSecuredNode } from "../accounts/secured-node.ts";
@@ -79,8 +79,9 @@ test("a variable that names no proxy fails the request, without showing its valu
 
 test("webhooks to https use `http_proxy` if there is no other, and prefer it to `HTTP_PROXY`", async () => {
   const [proxy, other] = [await startServer(), await startServer()];
-  const send = await openWebhookSender([], { http_proxy: proxy.url, HTTP_PROXY: other.url }, () => undefined);
+  const send = createWebhookSender({ http_proxy: proxy.url, HTTP_PROXY: other.url });
 
-  await expect(send({ url: "https://hooks.invalid", id: "1", body: "{}" }, signal)).rejects.toThrow("403");
+  const message = { id: "1", body: "{}", contentType: "text/plain", signingKeys: [], authorization: undefined };
+  await expect(send({ url: "https://hooks.invalid", ...message }, signal)).rejects.toThrow("403");
   expect([proxy.seen, other.seen]).toEqual([["CONNECT hooks.invalid:443"], []]);
 });

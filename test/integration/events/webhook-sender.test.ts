@@ -3,7 +3,8 @@ import { join } from "node:path";
 import { Webhook } from "standardwebhooks";
 import { expect, onTestFinished, test } from "vitest";
 
-import { openWebhookSender } from "../../../nodes/platform/outbound/webhook-sender.ts";
+import { createWebhookSender } from "../../../nodes/platform/outbound/webhook-sender.ts";
+import { webhookFilesOf } from "../../../nodes/server/superseded/webhooks.ts";
 import { SAVED_FORMS, utf16 } from "../../support/fixtures/saved-text.ts";
 import { type Scripted, startScriptedServer } from "../../support/servers/scripted-server.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
@@ -19,9 +20,11 @@ async function openSender(files: Record<string, string | Buffer>, reply: Scripte
   for (const [key, content] of Object.entries(files)) await writeFile(join(path, key), content);
   const url = `http://${receiver.host}/`;
   const paths = Object.fromEntries(Object.keys(files).map((key) => [key, join(path, key)]));
-  const sendWebhook = await openWebhookSender([{ url, ...paths }], {}, () => undefined);
+  const [sendWebhook, readFiles] = [createWebhookSender({}), webhookFilesOf([{ url, ...paths }], () => undefined)];
+  await readFiles(0);
   const send = async () => {
-    const answer = await sendWebhook({ url, id: "1", body: "{}" }, new AbortController().signal);
+    const message = { url, id: "1", body: "{}", contentType: "application/json", ...(await readFiles(0)) };
+    const answer = await sendWebhook(message, new AbortController().signal);
     const headers = Object.entries(receiver.received.at(-1)?.headers ?? {});
     return { answer, headers: Object.fromEntries(headers.map(([name, value]) => [name, String(value)])) };
   };

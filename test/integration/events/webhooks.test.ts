@@ -1,7 +1,7 @@
 /** Webhooks and the event stream of a real process. */
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
-import { writeFile } from "node:fs/promises";
+import { rm, writeFile } from "node:fs/promises";
 import { createServer, type IncomingHttpHeaders } from "node:http";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -52,30 +52,43 @@ async function folder(): Promise<string> {
   return path;
 }
 
+async function policyFile(policy: object): Promise<string> {
+  const file = join(await folder(), "policy.yaml");
+  await writeFile(file, JSON.stringify(policy));
+  return file;
+}
+
 const summary = ({ type: kind, subject }: EventJson): string => `${kind} ${subject}`;
 
 test("a receiver that was down while its node was killed gets every event, signed and in order, and delays no other", async () => {
   const path = await folder();
   const [down, up] = [await startReceiver(0), await startReceiver(200)];
   const redirecting = await startReceiver(307, up.url);
-  const secretFile = join(path, "secret");
-  await writeFile(secretFile, `${SECRET}\r\n`);
+  const signingSecret = "key";
   const webhooks = [
-    { url: down.url, secretFile, events: ["image.pushed", "tag.moved"] },
-    { url: redirecting.url, secretFile },
-    { url: up.url, secretFile, events: ["image.pushed"], match: "prod/**" },
+    { name: "down", urlSecret: "url", signingSecret, events: ["image.pushed", "tag.moved"] },
+    { name: "moved", url: redirecting.url, signingSecret },
+    { name: "up", url: up.url, signingSecret, events: ["image.pushed"], match: "prod/**" },
   ];
-  await writeFile(join(path, "node.yaml"), JSON.stringify({ webhooks }));
-  const start = meridian({ environment: { MERIDIAN_CONFIG: join(path, "node.yaml"), no_proxy: "*" } });
+  const start = meridian({ environment: { no_proxy: "*" } });
   let node = await start(path);
   onTestFinished(async () => await node.kill());
+  const cli = async (...words: string[]) => await type([...words, "--server", `http://${node.addresses.registry}`]);
+  for (const [name, value] of Object.entries({ key: SECRET, url: down.url })) {
+    await node.client.send("PUT", `/api/v1/secrets/${name}`, { body: JSON.stringify({ value }) });
+  }
+  await cli("policy", "apply", await policyFile({ webhooks }), "--yes");
 
   await node.client.pushManifest("ci/app", "1", IMAGE, [EMPTY]);
   await node.client.pushManifest("prod/app", "2", IMAGE, [EMPTY]);
   await expect.poll(() => up.events.map(summary)).toEqual(["image.pushed prod/app:2"]);
-  const status = async () => (await type(["status", "--server", `http://${node.addresses.registry}`])).out;
-  await expect.poll(status).toMatch(/! webhook 1 .* fails[^]*! webhook 2 .* 307, and redirects are not followed/);
+  const status = async () => (await cli("status")).out;
+  await expect.poll(status).toMatch(/! webhook down fails[^]*! webhook moved .* 307, and redirects are not followed/);
   expect(await status()).not.toContain("token-in-path");
+  const { out } = await cli("webhook", "list");
+  expect(out).toMatch(/^down +\w+ +failing +4 +just now +none, just now$/m);
+  expect(out).toMatch(/^up +\w+ +ok +0 +- +200, just now$/m);
+  expect(out).toMatch(/^! down at \S+: the request failed with [A-Z_]+$/m);
   await type(["rm", `${node.addresses.registry}/ci/app:1`]);
   await node.kill();
   node = await start(path);
@@ -91,7 +104,19 @@ test("a receiver that was down while its node was killed gets every event, signe
       "tag.moved ci/app:1",
     ]);
   expect(up.events).toEqual([down.events[2]]);
-  await expect.poll(status).not.toContain("webhook 1");
+  await expect.poll(status).not.toContain("webhook down");
+
+  expect(await cli("webhook", "test", "up")).toMatchObject({
+    exitCode: 0,
+    out: expect.stringContaining("answered 200"),
+  });
+  expect(up.events.map(summary).at(-1)).toBe("webhook.test up");
+  const failed = await cli("webhook", "test", "moved", "--format", "json");
+  expect([failed.exitCode, JSON.parse(failed.out)]).toMatchObject([1, { ok: false, status: 307 }]);
+  const metrics = async () => await (await fetch(`http://${node.addresses.ops}/metrics`)).text();
+  expect(await metrics()).toMatch(/="moved"[^]*="webhook-moved"|="webhook-moved"[^]*="moved"/);
+  await cli("policy", "apply", await policyFile({}), "--yes");
+  await expect.poll(metrics).not.toMatch(/="(webhook-)?moved"/);
 });
 
 test("a peer's status shows failures and rejections, also after a restart, until the endpoint recovers or is removed", async () => {
@@ -136,6 +161,35 @@ test("a node does not start with a webhook whose secret is missing", async () =>
   const starting = startConfiguredNode({ data, webhooks: [{ url, secretFile: join(data, "absent") }] });
 
   await expect(starting).rejects.toThrow(/cannot use the webhook secret .*absent/);
+});
+
+test("the first section needs --force to drop a webhook of the configuration, whose files may then go", async () => {
+  const [data, secretFile] = [await folder(), join(await folder(), "secret")];
+  const { url } = await startReceiver(200);
+  await writeFile(secretFile, SECRET);
+  const config = { data, webhooks: [{ url, secretFile }] };
+  await using first = await startConfiguredNode(config);
+  const apply = [
+    "policy",
+    "apply",
+    await policyFile({ webhooks: [] }),
+    "--yes",
+    "--server",
+    `http://${first.registry}`,
+  ];
+
+  const refused = await type(apply);
+  expect([refused.exitCode, refused.err]).toEqual([
+    5,
+    expect.stringContaining(`webhook 1 (${new URL(url).origin}) of eu-1`),
+  ]);
+  expect(refused.out + refused.err).not.toContain("token-in-path");
+  expect((await type([...apply, "--force"])).exitCode).toBe(0);
+  await first.stop();
+  await rm(secretFile);
+
+  await using second = await startConfiguredNode(config);
+  expect((await type(["webhook", "list", "--server", `http://${second.registry}`])).out).toContain("no webhooks");
 });
 
 test("the stream resumes after Last-Event-ID, and the command filters it", async () => {

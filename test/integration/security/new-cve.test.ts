@@ -33,14 +33,18 @@ test(
     await once(receiver.listen(0, "127.0.0.1"), "listening");
     const address = receiver.address();
     const webhooks = [
-      { url: `http://127.0.0.1:${typeof address === "object" && address?.port}`, events: ["image.blocked"] },
+      {
+        name: "teams",
+        url: `http://127.0.0.1:${typeof address === "object" && address?.port}`,
+        events: ["image.blocked" as const],
+      },
     ];
     await using cluster = await GatedCluster.create();
     const cacheDir = join(cluster.folder, "trivy");
     await installDatabase(cacheDir, {});
     const scanner = { refresh: "1s", trivy: { cacheDir, skipDbUpdate: true } };
-    const eu = await cluster.add("eu", { scanner, webhooks });
-    const regions = [eu, await cluster.add("us", { webhooks }), await cluster.add("ap", { webhooks })];
+    const eu = await cluster.add("eu", { scanner });
+    const regions = [eu, await cluster.add("us"), await cluster.add("ap")];
     const follow = { url: `http://${eu.registry}` };
     await using edge = await startConfiguredNode({
       node: "shop-1",
@@ -56,7 +60,7 @@ test(
       return out + err;
     };
 
-    await cluster.apply({ security: [{ ...GATE, grace: "7d" }] });
+    await cluster.apply({ webhooks, security: [{ ...GATE, grace: "7d" }] });
     await eu.client.pushManifest("prod/api", "v1", ...alpineWithMusl("1.0.0-r0"));
     await eu.client.pushManifest("prod/mail", "v1", ...alpineWithMusl("1.1.0-r0"));
     await cluster.type(
@@ -84,12 +88,16 @@ test(
     const bans = [{ vulnerability: CVE, reason: "exploited" }];
     const plan = await cluster.type("policy plan -", JSON.stringify({ security: [{ ...GATE, grace: "7d" }], bans }));
     expect(plan.out).toContain(`prod/api:v1  IN USE by prod-us: the image has ${CVE} (banned: exploited)`);
-    await cluster.apply({ security: [{ ...GATE, grace: "7d" }], bans });
+    await cluster.apply({ webhooks, security: [{ ...GATE, grace: "7d" }], bans });
     await expect.poll(async () => await everywhere("prod/mail:v1")).toEqual(refused);
     await expect.poll(() => events.filter(({ status }) => status === "blocked")).toHaveLength(2);
 
     const except = async (until: string) =>
-      await cluster.apply({ security: [{ ...GATE, ignore: [{ id: CVE, match: "prod/mail", until }] }], bans });
+      await cluster.apply({
+        webhooks,
+        security: [{ ...GATE, ignore: [{ id: CVE, match: "prod/mail", until }] }],
+        bans,
+      });
     await except(dateIn(1));
     await expect.poll(async () => await everywhere("prod/mail:v1")).toEqual(served);
     expect(await everywhere("prod/api:v1")).toEqual(refused);

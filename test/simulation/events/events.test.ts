@@ -82,13 +82,13 @@ test("events expire after the retention period, and no sooner", async () => {
   await cluster.world.run(push(cluster.node(0).metadata, ONE));
   // The node's own clock of ages would not follow a jump, so a second expiry runs on one that starts later.
   const later = { ...cluster.node(0), clock: new SimClock(cluster.world, EVENT_RETENTION_MS - 15 * 60_000) };
-  await cluster.world.run(Events.open({ ...later, ageClock: new AgeClock(later) }, []));
+  const { store } = new Events({ ...later, ageClock: new AgeClock(later) });
   const { read } = eventsOf(cluster, 0);
 
   await cluster.world.runFor(11 * 60_000);
   expect(await read()).toHaveLength(1);
   await cluster.world.runFor(10 * 60_000);
-  expect(await read()).toEqual([]);
+  expect([await read(), await cluster.world.run(store.after(0))]).toEqual([[], []]);
 });
 
 test("events do not age by a jump of the clock", async () => {

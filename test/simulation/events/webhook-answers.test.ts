@@ -4,15 +4,17 @@ import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { Events } from "../../../nodes/cluster/events/events.ts";
 import { pause } from "../../../nodes/cluster/runtime/deadline.ts";
 import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
+import { Webhooks } from "../../../nodes/cluster/webhooks/webhooks.ts";
 import type { SendWebhook, WebhookAnswer } from "../../../nodes/ports/webhooks.ts";
 import { EVENT_RETENTION_MS } from "../../../nodes/storage/events/event-rows.ts";
 import { AgeClock } from "../../../nodes/storage/expiry/age-clock.ts";
-import { parseNodeConfig } from "../../../shared/config/config.ts";
+import { parsePolicy } from "../../../shared/policy/policy.ts";
+import { readPolicy } from "../../../shared/policy/read-policy.ts";
 import { imageNamed, push } from "../../support/fixtures/metadata-fixture.ts";
 import { startNumbered } from "../../support/simulated/numbered-cluster.ts";
 
 const MINUTE = 60_000;
-const endpoint = "1 (http://127.0.0.1)";
+const endpoint = "hook";
 const OK = { status: 200 };
 
 type Answer = (image: number) => WebhookAnswer & { readonly afterMs?: number };
@@ -35,15 +37,20 @@ async function pushed(count: number, answer: Answer, keys: { rejectOn?: number[]
     if (reply.status === 200) accepted.push(imageIn(body));
     return reply;
   };
+  // Only the deliveries that this test starts see the section, so that they can run on a clock of their own.
+  const current = parsePolicy({
+    webhooks: [{ name: endpoint, url: "http://127.0.0.1/", events: ["image.pushed"], ...keys }],
+  });
+  const policy = { ...node.policy, current: () => current, hasHadWebhooks: () => true };
   const start = async (aheadMs: number) => {
     const deps = { ...node, clock: new SimClock(world, aheadMs), random: world.prngFor("webhooks"), sendWebhook };
     const workers = new Workers(deps);
-    const opening = Events.open({ ...deps, ageClock: new AgeClock(deps), workers }, [
-      { url: "http://127.0.0.1/", events: ["image.pushed"], ...keys },
-    ]);
-    const events = await world.run(opening);
+    const events = new Events({ ...deps, ageClock: new AgeClock(deps), workers });
+    const { store, onExpired } = events;
+    const opening = Webhooks.open({ ...deps, policy, workers, store, onExpired, nodeWebhooks: [], isRescue: false });
+    const webhooks = await world.run(opening);
     workers.start();
-    return { events, workers };
+    return { events, webhooks, workers };
   };
   let running = await start(0);
   for (const image of images) await world.run(push(node.metadata, image));
@@ -51,7 +58,7 @@ async function pushed(count: number, answer: Answer, keys: { rejectOn?: number[]
   return {
     world,
     receiver,
-    status: () => running.events.webhooks()[0],
+    status: () => running.webhooks.status()[0],
     delaysMs: () => running.workers.eventDelays().map(({ delayMs }) => delayMs),
     failing: () => node.telemetry.read("meridian_webhook_failing", { endpoint }),
     counted: (result: string) => node.telemetry.read("meridian_webhook_deliveries_total", { endpoint, result }),
@@ -110,17 +117,19 @@ test.each([400, 410])("%i sets an event aside if rejectOn lists it", async (stat
 
 test("rejectOn takes only 4xx statuses", () => {
   const isValid = (status: number) =>
-    parseNodeConfig({ webhooks: [{ url: "http://127.0.0.1/", rejectOn: [status] }] }).kind !== "invalid";
+    readPolicy(`webhooks: [{ name: a, url: "http://127.0.0.1/", rejectOn: [${status}] }]`, []).kind !== "invalid";
 
   expect([399, 400, 400.5, 499, 500].filter(isValid)).toEqual([400, 499]);
 });
 
-test("410 stops deliveries, and the events wait for a restart", async () => {
+test("410 stops deliveries for ten minutes, and the events wait", async () => {
   const node = await pushed(2, () => ({ status: 410 }));
   expect([node.receiver.attemptsMs.length, node.failing()]).toEqual([1, 1]);
 
   node.receiver.answer = () => OK;
-  await node.restart();
+  await node.world.runFor(8 * MINUTE);
+  expect(node.receiver.accepted).toEqual([]);
+  await node.world.runFor(2 * MINUTE);
 
   expect(node.receiver.accepted).toEqual([0, 1]);
 });

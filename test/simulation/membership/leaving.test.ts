@@ -23,7 +23,7 @@ function within(timeoutMs: number): LeaveOptions {
 
 /** Returns the operation by which the node leaves. */
 function leaveOf(cluster: SimCluster, index: number, blobs = cluster.node(index).blobs): LeaveCluster {
-  const { metadata, directory, membership, timers, policy, kv, events } = cluster.node(index);
+  const { metadata, directory, membership, timers, policy, kv, webhooks } = cluster.node(index);
   const clock = { monotonicMs: () => cluster.world.nowMs, wallMs: () => 0 };
   return new LeaveCluster({
     metadata,
@@ -34,7 +34,7 @@ function leaveOf(cluster: SimCluster, index: number, blobs = cluster.node(index)
     bucketNeighbours: { bucket: undefined, checked: async () => [] },
     directory,
     membership,
-    events,
+    webhooks,
     findLosses: () => [],
     clock,
     timers,

@@ -275,8 +275,8 @@ describe("webhook events", () => {
       if (receiver.status === 200) receiver.taken += 1;
       return { status: receiver.status };
     };
-    const webhooks = [{ url: "http://127.0.0.1/", events: ["image.pushed"] }];
-    await cluster.startAll({ config: { webhooks }, ports: { sendWebhook } });
+    await cluster.startAll({ ports: { sendWebhook } });
+    await cluster.apply({ webhooks: [{ name: "deploy", url: "http://127.0.0.1/", events: ["image.pushed"] }] });
     for (const layer of LAYERS.slice(0, EVENTS)) await cluster.at("us-1").push("app", layer);
     return cluster;
   }
@@ -295,9 +295,7 @@ describe("webhook events", () => {
     const cluster = await withEvents({ status: 500, taken: 0 });
     const [eu, us] = [cluster.at(0), cluster.at(1)];
 
-    expect(await leaveWith(eu, us, {})).toContain(
-      "events still wait for webhook 1 (http://127.0.0.1) (it answered 500)",
-    );
+    expect(await leaveWith(eu, us, {})).toContain("events still wait for webhook deploy (it answered 500)");
     expect(await leaveWith(eu, us, { isDryRun: true })).toMatch(/would lose the events since .* it answered 500$/);
     expect(await leaveWith(eu, us, { isForced: true })).toBe("left");
   });

@@ -117,6 +117,7 @@ const SLOW = [
   "simulation/bucket/{copied-directory,duplicates,reclaim-cases,retention-policy,seeds,source-cases,succession,truth}",
   "simulation/deadlines/{backups,long-waits}",
   "simulation/events/webhook-answers",
+  "simulation/events/webhooks",
   "simulation/exports/late-writes",
   "simulation/feed/rows-read",
   "simulation/gc/{absent-member-cases,away-seeds,clock-jumps,collection-cases,forget-deletes-cases,forget-reports}",

@@ -74,7 +74,7 @@ export function manifestOf(blobs: readonly Buffer[], note = ""): Buffer {
 
 /** The parts of a node's process that tests of replication and membership use. */
 export type LivingNode = Parts["core"] &
-  Pick<Parts, "events" | "replicate" | "probeMiss" | "verifyState"> & {
+  Pick<Parts, "events" | "webhooks" | "replicate" | "probeMiss" | "verifyState"> & {
     readonly name: NodeId;
     readonly telemetry: SimTelemetry;
     readonly timers: SimTimers;
@@ -269,9 +269,9 @@ export class Member {
   get process(): LivingNode {
     invariant(this.#timers !== undefined, "the node runs");
     const { name, telemetry, node, parts } = this;
-    const { core, events, replicate, probeMiss, verifyState, members, clusterView: view } = parts;
+    const { core, events, webhooks, replicate, probeMiss, verifyState, members, clusterView: view } = parts;
     const ofNode = { name, telemetry, timers: this.#timers, self: node.self, service: node.peerService };
-    return { ...core, ...ofNode, events, replicate, probeMiss, verifyState, paths: members.paths, view };
+    return { ...core, ...ofNode, events, webhooks, replicate, probeMiss, verifyState, paths: members.paths, view };
   }
 
   /** `undefined` while it is down. */

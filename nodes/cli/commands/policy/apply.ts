@@ -22,12 +22,13 @@ type PolicyChange = {
 export function defineApply(parent: CliCommand, session: Session): void {
   serverCommand(parent, "apply <file>")
     .description("Replace the policy in all regions, which also resolves a conflict. `-` reads standard input.")
+    .option("--force", "apply the first webhooks section although it drops webhooks of the nodes' configuration")
     .yesOption()
     .examples([["meridian policy apply policy.yaml", "shows the plan, and asks first"]])
-    .action(async (file: string, options: ConfirmOptions) => {
+    .action(async (file: string, options: ConfirmOptions & { readonly force?: true }) => {
       const client = await PolicyClient.open(options, session);
       const text = await client.readDraft(file);
-      const json = { text, ifRevision: client.state.revision };
+      const json = { text, ifRevision: client.state.revision, force: options.force };
       const send = async () => await client.api.request(POLICIES_API.apply, { json }, session.signal);
       await confirmAndApply(client, { text, question: "Apply this policy?", send }, options, session);
     });

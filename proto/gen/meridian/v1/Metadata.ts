@@ -41,6 +41,8 @@ import type { ReserveTagsRequest as _meridian_v1_ReserveTagsRequest, ReserveTags
 import type { SubscriberFrame as _meridian_v1_SubscriberFrame, SubscriberFrame__Output as _meridian_v1_SubscriberFrame__Output } from '../../meridian/v1/SubscriberFrame.ts';
 import type { TrafficAnswer as _meridian_v1_TrafficAnswer, TrafficAnswer__Output as _meridian_v1_TrafficAnswer__Output } from '../../meridian/v1/TrafficAnswer.ts';
 import type { TrafficRequest as _meridian_v1_TrafficRequest, TrafficRequest__Output as _meridian_v1_TrafficRequest__Output } from '../../meridian/v1/TrafficRequest.ts';
+import type { WebhooksAnswer as _meridian_v1_WebhooksAnswer, WebhooksAnswer__Output as _meridian_v1_WebhooksAnswer__Output } from '../../meridian/v1/WebhooksAnswer.ts';
+import type { WebhooksRequest as _meridian_v1_WebhooksRequest, WebhooksRequest__Output as _meridian_v1_WebhooksRequest__Output } from '../../meridian/v1/WebhooksRequest.ts';
 
 export interface MetadataClient extends grpc.Client {
   Audit(argument: _meridian_v1_AuditRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_AuditAnswer__Output>): grpc.ClientUnaryCall;
@@ -207,6 +209,15 @@ export interface MetadataClient extends grpc.Client {
   traffic(argument: _meridian_v1_TrafficRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
   traffic(argument: _meridian_v1_TrafficRequest, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
   
+  Webhooks(argument: _meridian_v1_WebhooksRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_WebhooksAnswer__Output>): grpc.ClientUnaryCall;
+  Webhooks(argument: _meridian_v1_WebhooksRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_WebhooksAnswer__Output>): grpc.ClientUnaryCall;
+  Webhooks(argument: _meridian_v1_WebhooksRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_WebhooksAnswer__Output>): grpc.ClientUnaryCall;
+  Webhooks(argument: _meridian_v1_WebhooksRequest, callback: grpc.requestCallback<_meridian_v1_WebhooksAnswer__Output>): grpc.ClientUnaryCall;
+  webhooks(argument: _meridian_v1_WebhooksRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_WebhooksAnswer__Output>): grpc.ClientUnaryCall;
+  webhooks(argument: _meridian_v1_WebhooksRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_WebhooksAnswer__Output>): grpc.ClientUnaryCall;
+  webhooks(argument: _meridian_v1_WebhooksRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_WebhooksAnswer__Output>): grpc.ClientUnaryCall;
+  webhooks(argument: _meridian_v1_WebhooksRequest, callback: grpc.requestCallback<_meridian_v1_WebhooksAnswer__Output>): grpc.ClientUnaryCall;
+  
 }
 
 export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
@@ -250,6 +261,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   Traffic: grpc.handleUnaryCall<_meridian_v1_TrafficRequest__Output, _meridian_v1_TrafficAnswer>;
   
+  Webhooks: grpc.handleUnaryCall<_meridian_v1_WebhooksRequest__Output, _meridian_v1_WebhooksAnswer>;
+  
 }
 
 export interface MetadataDefinition extends grpc.ServiceDefinition {
@@ -273,4 +286,5 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   ReservationCeiling: MethodDefinition<_meridian_v1_ReservationCeilingRequest, _meridian_v1_ReservationCeilingAnswer, _meridian_v1_ReservationCeilingRequest__Output, _meridian_v1_ReservationCeilingAnswer__Output>
   ReserveTags: MethodDefinition<_meridian_v1_ReserveTagsRequest, _meridian_v1_ReserveTagsAnswer, _meridian_v1_ReserveTagsRequest__Output, _meridian_v1_ReserveTagsAnswer__Output>
   Traffic: MethodDefinition<_meridian_v1_TrafficRequest, _meridian_v1_TrafficAnswer, _meridian_v1_TrafficRequest__Output, _meridian_v1_TrafficAnswer__Output>
+  Webhooks: MethodDefinition<_meridian_v1_WebhooksRequest, _meridian_v1_WebhooksAnswer, _meridian_v1_WebhooksRequest__Output, _meridian_v1_WebhooksAnswer__Output>
 }

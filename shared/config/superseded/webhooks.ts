@@ -1,47 +1,38 @@
+/** The node's key `webhooks`, which works until the policy has had a section of that name. */
 import { type Static, Type } from "typebox";
 
-import { EVENT_TYPES } from "../../api/events.ts";
-import { repositoryGlobField } from "../../glob/glob.ts";
+import type { WebhookDescription } from "../../api/webhooks.ts";
+import { defined } from "../../defined.ts";
+import { isWebhookUrl, WEBHOOK_FILTER_KEYS, WEBHOOK_URL_RULE } from "../../policy/sections/webhooks.ts";
 import { closedObject } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 
-/** Excludes 400, which many receivers also return for a wrong signature. */
-export const REJECT_ON_DEFAULT: readonly number[] = [413, 422];
-
-function isEndpoint(text: string): boolean {
-  const url = URL.parse(text);
-  return url !== null && /^https?:$/.test(url.protocol) && url.username === "" && url.password === "";
-}
+/** The feature of a member that has the key. Others know by it, even while that member is down, that it has none. */
+export const NODE_WEBHOOKS_FEATURE = "node-webhooks";
 
 const WebhookSchema = closedObject({
   // The message does not quote the URL, which may hold a secret.
   url: Type.Refine(
     Type.String({ description: "Where events are posted." }),
-    isEndpoint,
-    () => "must be an http:// or https:// URL without a user name or password, which belong in authorizationFile",
+    isWebhookUrl,
+    () => `must be ${WEBHOOK_URL_RULE}, which belong in authorizationFile`,
   ),
   secretFile: Type.Optional(Type.String({ description: "File with the key that signs each delivery." })),
   previousSecretFile: Type.Optional(Type.String({ description: "File with a key that signs too, during a rotation." })),
   authorizationFile: Type.Optional(
     Type.String({ description: "File with the value of the Authorization header, such as `Bearer TOKEN`." }),
   ),
-  events: Type.Optional(
-    Type.Array(Type.Enum(EVENT_TYPES), { minItems: 1, description: "Types of events to send; all by default." }),
-  ),
-  match: Type.Optional(repositoryGlobField()),
-  rejectOn: Type.Optional(
-    Type.Array(Type.Integer({ minimum: 400, maximum: 499 }), {
-      default: REJECT_ON_DEFAULT,
-      description: "Statuses from 400 to 499 that skip an event, so that the next is sent.",
-    }),
-  ),
+  ...WEBHOOK_FILTER_KEYS,
 });
 export type WebhookConfig = Static<typeof WebhookSchema>;
 
 export const WEBHOOKS = section({
   keys: {
     webhooks: Type.Optional(
-      Type.Array(WebhookSchema, { default: [], description: "Endpoints that get the events of this node." }),
+      Type.Array(WebhookSchema, {
+        default: [],
+        description: "Superseded by the policy's `webhooks`, and ignored once the policy has had that section.",
+      }),
     ),
   },
   read: ({ webhooks = [] }, report) => {
@@ -52,3 +43,10 @@ export const WEBHOOKS = section({
     return { webhooks };
   },
 });
+
+/** Names the webhook by its number and origin, because the rest of its URL may be secret. */
+export function describeNodeWebhook({ url, events, match }: WebhookConfig, index: number): WebhookDescription {
+  const { origin } = new URL(url);
+  const name = `${index + 1} (${origin})`;
+  return { name, source: "configuration", origin, format: "cloudevents", ...defined({ events, match }) };
+}

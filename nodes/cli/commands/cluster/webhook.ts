@@ -1,0 +1,76 @@
+import { WEBHOOKS_API, type WebhookDeliveryJson, type WebhooksJson } from "../../../../shared/api/webhooks.ts";
+import { formatAge, formatDuration } from "../../../../shared/format.ts";
+import type { CliCommand, ServerOptions } from "../../options.ts";
+import { printCall } from "../../remote/find-server.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import type { Session } from "../../terminal/session.ts";
+import { alignRight, formatLines, formatTable } from "../../terminal/table.ts";
+import { addExamples, apiCommand } from "../accounts/api-command.ts";
+
+export function define(program: CliCommand, session: Session): void {
+  const parent = program.command("webhook").description("Watch and test the webhooks of the policy.");
+
+  apiCommand(parent, "list", "Show each webhook's backlog and last answer in every region.").action(
+    async (options: ServerOptions) => {
+      await printCall(session, options, [WEBHOOKS_API.list, {}], (list) => listText(list, Date.now()));
+    },
+  );
+
+  apiCommand(
+    parent,
+    "test <name>",
+    "Send a sample event, and print the answer. Exits with 1 unless that is 2xx.",
+  ).action(async (name: string, options: ServerOptions) => {
+    const { ok, node, status, error } = await printCall(
+      session,
+      options,
+      [WEBHOOKS_API.test, { params: { webhook: name } }],
+      (test) =>
+        test.ok
+          ? formatLines([`${name} answered ${test.status} to ${test.node} in ${formatDuration(test.tookMs)}`])
+          : "",
+    );
+    if (ok) return;
+    throw new CliError({
+      exitCode: EXIT.failed,
+      what: `the webhook ${name} did not take the sample from ${node}: ${error ?? `it answered ${status}`}`,
+      hint: "check the receiver, and the webhook's URL and secrets; meridian secret list shows which are set",
+    });
+  });
+
+  addExamples(parent, [
+    ["meridian webhook list", "with --format json, also for each node"],
+    ["meridian webhook test chat", "if it succeeds, every node retries its waiting events at once"],
+  ]);
+}
+
+function listText({ webhooks, unanswered }: WebhooksJson, nowMs: number): string {
+  const ago = (time: string | undefined): string => (time === undefined ? "" : formatAge(nowMs - Date.parse(time)));
+  const answerText = ({ lastAnswer }: WebhookDeliveryJson): string =>
+    lastAnswer === undefined ? "" : `${lastAnswer.status ?? "none"}, ${ago(lastAnswer.at)}`;
+  const silentRegions = new Set(unanswered.map(({ region }) => region));
+  const rows = webhooks.flatMap(({ name, regions }) => [
+    ...regions.map((one) => [name, one.region, one.state, `${one.backlog}`, ago(one.waitingSince), answerText(one)]),
+    ...[...silentRegions.difference(new Set(regions.map(({ region }) => region)))].map((region) => [
+      name,
+      region,
+      "unknown",
+      "",
+      "",
+      "",
+    ]),
+  ]);
+  const problems = webhooks.flatMap(({ name, regions }) => {
+    const nodes = regions.flatMap((region) => region.nodes).filter(({ problem }) => problem !== undefined);
+    return [...Map.groupBy(nodes, ({ problem }) => problem)].map(
+      ([problem, at]) => `! ${name} at ${at.map(({ node }) => node).join(", ")}: ${problem}`,
+    );
+  });
+  const silent = unanswered.map(({ node }) => `! ${node} did not answer, so its backlog is not counted`);
+  const header = ["NAME", "REGION", "STATE", alignRight("BACKLOG"), "OLDEST", "LAST ANSWER"];
+  const table =
+    rows.length === 0
+      ? "there are no webhooks; the policy's `webhooks` section adds them\n"
+      : formatTable(header, rows);
+  return table + formatLines([...problems, ...silent]);
+}

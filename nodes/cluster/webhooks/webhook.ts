@@ -1,0 +1,63 @@
+/** What a delivery knows of its webhook, wherever that is set. */
+import type { WebhookDescription } from "../../../shared/api/webhooks.ts";
+import { authorizationProblem, signingKeyProblem } from "../../../shared/auth/webhook-credentials.ts";
+import { defined } from "../../../shared/defined.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { isWebhookUrl, WEBHOOK_URL_RULE, type WebhookRule } from "../../../shared/policy/sections/webhooks.ts";
+import type { WebhookStart } from "../../../shared/policy/webhook-starts.ts";
+import type { WebhookCredentials } from "../../ports/webhooks.ts";
+import type { SecretValues } from "../secrets/registry-login.ts";
+
+export type WebhookTarget = WebhookCredentials & { readonly url: string };
+
+export type Webhook = {
+  readonly description: WebhookDescription;
+  /** The key of its rows in the event log. */
+  readonly consumer: string;
+  readonly rejectOn: readonly number[] | undefined;
+  /** Without it, a new webhook begins at the latest event. */
+  readonly start: WebhookStart | undefined;
+  /** Returns `undefined` while the URL is unknown. */
+  readonly fingerprint: () => string | undefined;
+  /** Reads the secrets anew. @throws why the webhook is paused. */
+  readonly target: () => Promise<WebhookTarget>;
+};
+
+/** A webhook of a node's configuration has this as its `consumer`. */
+export function fingerprintOfUrl(url: string): string {
+  return digestOf(Buffer.from(url));
+}
+
+export function policyWebhook(secrets: SecretValues, rule: WebhookRule, start?: WebhookStart): Webhook {
+  const { name, url, urlSecret, format = "cloudevents", events, match, rejectOn } = rule;
+  const origin = url === undefined ? undefined : new URL(url).origin;
+  return {
+    description: { name, source: "policy", format, ...defined({ origin, urlSecret, events, match }) },
+    consumer: `webhook ${name}`,
+    rejectOn,
+    start,
+    fingerprint: () => {
+      const known = url ?? secrets.read(urlSecret ?? "")?.trim();
+      return known !== undefined && isWebhookUrl(known) ? fingerprintOfUrl(known) : undefined;
+    },
+    target: async () => await Promise.resolve(targetOf(secrets, rule)),
+  };
+}
+
+function targetOf(secrets: SecretValues, rule: WebhookRule): WebhookTarget {
+  if (rule.isHeld === true) throw new Error("only a version of the policy that has lost a conflict has it");
+  const read = (secret: string, problemOf: (value: string) => string | undefined): string => {
+    const value = secrets.read(secret)?.trim();
+    if (value === undefined) throw new Error(`the secret ${secret} is missing`);
+    const problem = problemOf(value);
+    if (problem !== undefined) throw new Error(`the secret ${secret} ${problem}`);
+    return value;
+  };
+  const { url, urlSecret = "", signingSecret, previousSigningSecret, authorizationSecret } = rule;
+  const keys = [signingSecret, previousSigningSecret].filter((secret) => secret !== undefined);
+  return {
+    url: url ?? read(urlSecret, (value) => (isWebhookUrl(value) ? undefined : `must be ${WEBHOOK_URL_RULE}`)),
+    signingKeys: keys.map((secret) => read(secret, signingKeyProblem)),
+    authorization: authorizationSecret === undefined ? undefined : read(authorizationSecret, authorizationProblem),
+  };
+}
