@@ -261,8 +261,11 @@ function handshakeOf(
   const announced = { advertise, version: VERSION, ...(inbound !== undefined && { inbound }) };
   return () => {
     const spoken = tunables.protocol ?? PROTOCOL;
-    // A node of the last release cannot fetch a cluster key, and would go on by its own OIDC rules and sign-on.
-    const needsLatest = enforcement.hasProtectedKey || secretViews.values.all().length + sections.all().length > 0;
+    // A node of the last release cannot fetch a cluster key, and would go on by its own OIDC rules, sign-on and webhooks.
+    const needsLatest =
+      enforcement.hasProtectedKey ||
+      policy.hasHadWebhooks() ||
+      secretViews.values.all().length + sections.all().length > 0;
     const protocol = needsLatest ? latestOf(spoken) : protocolFor(policy.current().document, spoken, addedKeys);
     return enforcement.announce({ ...storage.metadata.self, ...announced, protocol });
   };

@@ -220,7 +220,7 @@ export class Workers {
     const { telemetry } = this.#deps;
     for (const state of ["busy", "idle", "done", "failing"]) {
       telemetry.set("meridian_worker_state", { worker, state }, undefined);
-}
+    }
     telemetry.set("meridian_worker_backlog", { worker }, undefined);
     telemetry.set("meridian_worker_last_error_timestamp_seconds", { worker }, undefined);
     telemetry.set("meridian_event_delay_seconds", { worker }, undefined);

@@ -24,7 +24,7 @@ import { describeQuorum, isReached, pairOf, quorumFor } from "../../protocol/quo
 
 type PolicyAlertsDeps = {
   readonly self: { readonly node: string };
-  readonly policy: Pick<PolicyView, "current" | "unreadable" | "refusedGlobs">;
+  readonly policy: Pick<PolicyView, "current" | "hasHadWebhooks" | "unreadable" | "refusedGlobs">;
   readonly accounts: Pick<Accounts, "directory">;
   readonly placement: Pick<Placement, "map" | "unmetConcerns">;
   readonly config: Pick<NodeConfig, "webhooks">;
@@ -212,7 +212,7 @@ export class PolicyAlerts {
         ...this.#alertsByGrants.getOrInsertComputed(grants, () =>
           grants.flatMap(({ who, match }) => globAlerts(`the glob of a grant to ${who}`, match)),
         ),
-        ...config.webhooks.flatMap(({ match = "**" }, index) =>
+        ...(policy.hasHadWebhooks() ? [] : config.webhooks).flatMap(({ match = "**" }, index) =>
           globAlerts(`this node's webhooks.${index}.match`, match),
         ),
       ]),

@@ -46,7 +46,9 @@ export async function gatherWebhookReports(deps: ListWebhooksDeps, signal?: Abor
 export async function listWebhooks(deps: ListWebhooksDeps, signal: AbortSignal): Promise<WebhooksJson> {
   const { reports, unanswered } = await gatherWebhookReports(deps, signal);
   const webhooks = [...Map.groupBy(reports, ({ webhook }) => webhook.name).values()].flatMap((all): WebhookJson[] => {
-    const sorted = all.toSorted((left, right) => compare(`${left.region} ${left.node}`, `${right.region} ${right.node}`));
+    const sorted = all.toSorted((left, right) =>
+      compare(`${left.region} ${left.node}`, `${right.region} ${right.node}`),
+    );
     const regions = [...Map.groupBy(sorted, ({ region }) => region)].map(([region, inRegion]) => ({
       region,
       ...sumOf(inRegion.map(({ delivery }) => delivery)),
@@ -76,10 +78,9 @@ export async function testWebhook(
 
 /** Of the nodes in the worst state, the one with the latest answer stands for the region. */
 function sumOf(deliveries: readonly WebhookDeliveryJson[]): WebhookDeliveryJson {
-  const rankOf = ({ state, lastAnswer }: WebhookDeliveryJson): string => `${STATES_BY_SEVERITY.indexOf(state)} ${lastAnswer?.at ?? ""}`;
-  const [worst] = deliveries.toSorted(
-    (left, right) => compare(rankOf(right), rankOf(left)),
-  );
+  const rankOf = ({ state, lastAnswer }: WebhookDeliveryJson): string =>
+    `${STATES_BY_SEVERITY.indexOf(state)} ${lastAnswer?.at ?? ""}`;
+  const [worst] = deliveries.toSorted((left, right) => compare(rankOf(right), rankOf(left)));
   const [waitingSince] = deliveries.flatMap((one) => one.waitingSince ?? []).toSorted();
   return {
     state: worst?.state ?? "ok",

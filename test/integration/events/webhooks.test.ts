@@ -126,7 +126,7 @@ test("a peer's status shows failures and rejections, also after a restart, until
   const config = { data: await folder(), join: [us.peer], webhooks: [{ url: receiver.url, events: ["image.pushed"] }] };
   const alerts = async () => {
     const { out } = await type(["status", "--server", `http://${us.registry}`]);
-    return out.includes("reachable, all nodes agree") ? (out.match(/^! webhook[^;]*/gm) ?? []) : out;
+    return out.includes("reachable, all nodes agree") ? (out.match(/^! webhook [^;]*/gm) ?? []) : out;
   };
   const [fails, rejected] = [`! ${name} of eu-1 fails: it answered 401`, `! ${name} of eu-1 rejected 1 event`];
   await using first = await startConfiguredNode(config);

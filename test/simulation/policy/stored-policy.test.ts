@@ -126,7 +126,12 @@ test("a configuration may keep such a glob in a webhook, and it is named too", a
   const parsed = parseNodeConfig({ webhooks });
   invariant(parsed.kind === "valid", "the configuration is still accepted");
   const { accounts, placement } = cluster.at("eu-1").node.operations;
-  const policy = { current: () => DEFAULT_POLICY, unreadable: () => undefined, refusedGlobs: () => [] };
+  const policy = {
+    current: () => DEFAULT_POLICY,
+    unreadable: () => undefined,
+    refusedGlobs: () => [],
+    hasHadWebhooks: () => false,
+  };
 
   expect(
     new PolicyAlerts({ self: { node: "eu-1" }, accounts, placement, policy, config: parsed.config }).run(true),
