@@ -6,7 +6,7 @@ import { decodeSecret, NOT_TEXT, whyUnreadable } from "../../../platform/files/s
 import { printChange } from "../../access/print-change.ts";
 import type { CliCommand, ConfirmOptions, ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
-import { CliError, usageError } from "../../terminal/cli-error.ts";
+import { type CliError, isUserError, usageError } from "../../terminal/cli-error.ts";
 import { askLine, confirm, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable } from "../../terminal/table.ts";
@@ -81,7 +81,7 @@ async function readValueFile(file: string): Promise<Buffer> {
     await using handle = await open(file);
     return await readInput(handle.createReadStream({ autoClose: false }));
   } catch (cause) {
-    if (cause instanceof CliError) throw cause;
+    if (isUserError(cause)) throw cause;
     throw usageError(`cannot read the file of --file: ${whyUnreadable(cause)}`, "check its path and permissions");
   }
 }
