@@ -111,6 +111,7 @@ test("a receiver that was down while its node was killed gets every event, signe
     out: expect.stringContaining("answered 200"),
   });
   expect(up.events.map(summary).at(-1)).toBe("webhook.test up");
+  expect((await cli("webhook", "test", up.url)).exitCode).toBe(2);
   const failed = await cli("webhook", "test", "moved", "--format", "json");
   expect([failed.exitCode, JSON.parse(failed.out)]).toMatchObject([1, { ok: false, status: 307 }]);
   const metrics = async () => await (await fetch(`http://${node.addresses.ops}/metrics`)).text();

@@ -1,8 +1,9 @@
 import { WEBHOOKS_API, type WebhookDeliveryJson, type WebhooksJson } from "../../../../shared/api/webhooks.ts";
 import { formatAge, formatDuration } from "../../../../shared/format.ts";
-import type { CliCommand, ServerOptions } from "../../options.ts";
+import { NAME_PATTERN } from "../../../../shared/yaml/fields.ts";
+import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatLines, formatTable } from "../../terminal/table.ts";
 import { addExamples, apiCommand } from "../accounts/api-command.ts";
@@ -16,27 +17,29 @@ export function define(program: CliCommand, session: Session): void {
     },
   );
 
-  apiCommand(
-    parent,
-    "test <name>",
-    "Send a sample event, and print the answer. Exits with 1 unless that is 2xx.",
-  ).action(async (name: string, options: ServerOptions) => {
-    const { ok, node, status, error } = await printCall(
-      session,
-      options,
-      [WEBHOOKS_API.test, { params: { webhook: name } }],
-      (test) =>
-        test.ok
-          ? formatLines([`${name} answered ${test.status} to ${test.node} in ${formatDuration(test.tookMs)}`])
-          : "",
-    );
-    if (ok) return;
-    throw new CliError({
-      exitCode: EXIT.failed,
-      what: `the webhook ${name} did not take the sample from ${node}: ${error ?? `it answered ${status}`}`,
-      hint: "check the receiver, and the webhook's URL and secrets; meridian secret list shows which are set",
+  withNodeOptions(httpCommand(parent, "test <name>"))
+    .description("Send a sample event, and print the answer. Exits with 1 unless that is 2xx.")
+    .action(async (name: string, options: ServerOptions) => {
+      // A wrong name is neither quoted nor sent, because it may be the URL, and servers log their paths.
+      if (!new RegExp(NAME_PATTERN).test(name)) {
+        throw usageError("give the name of a webhook in the policy", "meridian webhook list shows them");
+      }
+      const { ok, node, status, error } = await printCall(
+        session,
+        options,
+        [WEBHOOKS_API.test, { params: { webhook: name } }],
+        (test) =>
+          test.ok
+            ? formatLines([`${name} answered ${test.status} to ${test.node} in ${formatDuration(test.tookMs)}`])
+            : "",
+      );
+      if (ok) return;
+      throw new CliError({
+        exitCode: EXIT.failed,
+        what: `the webhook ${name} did not take the sample from ${node}: ${error ?? `it answered ${status}`}`,
+        hint: "check the receiver, and the webhook's URL and secrets; meridian secret list shows which are set",
+      });
     });
-  });
 
   addExamples(parent, [
     ["meridian webhook list", "with --format json, also for each node"],
