@@ -60,6 +60,9 @@
   table {
     table-layout: fixed;
   }
+  tr {
+    grid-template-columns: 1fr;
+  }
   td {
     vertical-align: baseline;
   }

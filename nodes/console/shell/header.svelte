@@ -121,7 +121,7 @@
     overflow: hidden;
     text-overflow: ellipsis;
   }
-  @media (width < 80rem) {
+  @media (width < 88rem) {
     header {
       gap: 0;
     }

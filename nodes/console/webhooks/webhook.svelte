@@ -1,5 +1,10 @@
 <script lang="ts">
-  import { WEBHOOKS_API, type WebhookAnswerJson, type WebhookJson } from "../../../shared/api/webhooks.ts";
+  import {
+    WEBHOOKS_API,
+    type WebhookAnswerJson,
+    type WebhookJson,
+    type WebhookTestJson,
+  } from "../../../shared/api/webhooks.ts";
   import { call } from "../api/http.ts";
   import { Action } from "../state/action.svelte.ts";
   import Card from "../ui/card.svelte";
@@ -11,16 +16,14 @@
   const { webhook, mayTest }: { webhook: WebhookJson; mayTest: boolean } = $props();
   const { name, source, origin, urlSecret, format, events, match, regions } = $derived(webhook);
   const action = new Action();
-  let failure = $state("");
+  let tested = $state.raw<WebhookTestJson>();
 
   const describe = ({ status, error }: WebhookAnswerJson) =>
     status === undefined ? (error ?? "no answer") : `HTTP ${status}`;
 
   async function sendTest() {
-    failure = "";
-    const answer = await call(WEBHOOKS_API.test, { params: { webhook: name } });
-    if (answer.ok) return `${name} accepted the test from ${answer.node}: ${describe(answer)}`;
-    failure = `The test from ${answer.node} failed: ${describe(answer)}`;
+    tested = undefined;
+    tested = await call(WEBHOOKS_API.test, { params: { webhook: name } });
     return "";
   }
 </script>
@@ -31,7 +34,12 @@
       <button type="button" aria-busy={action.isBusy} onclick={() => action.run(sendTest)}>Send a test</button>
     {/if}
   {/snippet}
-  <Problem text={action.error || failure} />
+  <Problem text={action.error} />
+  {#if tested}
+    <p class={["note", tested.ok ? "good" : "bad"]} role="status">
+      The test from {tested.node} {tested.ok ? "was accepted" : "failed"}: {describe(tested)}
+    </p>
+  {/if}
   <table class="responsive">
     <thead>
       <tr>

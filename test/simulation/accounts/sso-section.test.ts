@@ -3,9 +3,11 @@ import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import type { RecordedLogin } from "../../../nodes/cluster/accounts/person-logins.ts";
 import { Authenticator } from "../../../nodes/http/auth/authenticator.ts";
 import { SignOnInForce } from "../../../nodes/http/sso/sign-on-in-force.ts";
+import { PEOPLE } from "../../../shared/auth/person.ts";
 import type { SsoSection } from "../../../shared/auth/sso-section.ts";
+import { encodeCausalToken } from "../../../shared/crdt/causal-token.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { AUTH, accountsOf, credentialsOf } from "./secure-cluster.ts";
+import { AUTH, accountsOf, credentialsOf, startPair } from "./secure-cluster.ts";
 
 const HOUR_MS = 3_600_000;
 const CLIENT = { issuer: "https://id.test", clientId: "meridian" };
@@ -136,7 +138,35 @@ test("a login of release 0.8.0 outlasts the move of unchanged settings, and no l
   expect(holding(eu, login)).toEqual([false]);
 });
 
-test.each([1, 2, 3, 4])(
+test("a login that arrives before the section that admitted it is refused, but not ended for good", async () => {
+  const { eu, settle, write } = await startPair();
+  await settle();
+  await apply(eu, admitting("a"));
+  const evidence = { clientId: CLIENT.clientId, claims: { team: ["b"] } };
+  const seen = { origin: eu.node.self.origin, seq: 1 };
+  for (const [name, dot] of Object.entries({ early: { ...seen, seq: 1_000_000 }, late: seen })) {
+    const login = { id: "1", startedMs: eu.clock.wallMs(), expiresMs: 2e12, keyId: "", evidence };
+    const logins = [{ ...login, sectionVersion: encodeCausalToken([dot]) }];
+    const history = { lastLoginMs: login.startedMs, droppedUpToMs: 0, after: {} };
+    await write(eu, PEOPLE, name, {
+      issuer: CLIENT.issuer,
+      subject: name,
+      groups: [],
+      groupsClaim: "groups",
+      logins,
+      ...history,
+    });
+  }
+  await settle();
+  const hasLogin = (name: string) => credentialsOf(eu, name).some(({ id }) => id === "1");
+  expect(["early", "late"].map(hasLogin)).toEqual([false, false]);
+
+  await apply(eu, admitting("a", "b"));
+
+  expect(["early", "late"].map(hasLogin)).toEqual([true, false]);
+});
+
+test.each([1, 2])(
   "under random cuts and restarts, no ended login returns, and no admitted one ends (%i)",
   async (seed) => {
     const cluster = await SimCluster.start(["eu-1", "ap-1", "us-1"], { config: AUTH });

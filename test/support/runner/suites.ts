@@ -74,6 +74,7 @@ const SLOW = [
   "e2e/{auto-mode,before-floor,buildkit,console,console-access,console-alerts,console-commands,console-edges}",
   "e2e/{console-empty,console-failing-pulls,console-groups,console-outage,console-policy,console-refusals}",
   "e2e/{console-search,console-sync,console-tags,console-upstreams,console-viewer,current-containerd,deltas}",
+  "e2e/console-webhooks",
   "e2e/{drill-report,drills,failover,follow,garbage-collection,histories,immutable-conflict,immutable-majority}",
   "e2e/{immutable-releases,keyless,limited-clients,long-link,npm-install,one-name,paced-upload,platforms}",
   "e2e/{prefix-ownership,proxied-rollout,real-drill,release-recipe,rollout,separate-clusters,shared-name,small-disk}",
