@@ -14,6 +14,7 @@ import { AccessFiles } from "./access-files.ts";
 import type { AccessOracle } from "./access-oracle.ts";
 import { GROUP, type Span } from "./group-oracle.ts";
 import { Logouts } from "./logouts.ts";
+import { OidcRules } from "./oidc-rules.ts";
 
 /** An account that the cluster gets first and keeps, by which the simulator tells its members from other nodes. */
 export const FOUNDER = "founder";
@@ -27,6 +28,7 @@ export function isMember({ operations: { accounts } }: Node): boolean {
 export class AccountRequests {
   readonly files: AccessFiles;
   readonly logouts: Logouts;
+  readonly rules: OidcRules;
   readonly #oracle: AccessOracle;
   readonly #world: World;
   readonly #listed = new WeakMap<Node, string>();
@@ -36,6 +38,7 @@ export class AccountRequests {
     this.#oracle = oracle;
     this.#world = world;
     this.files = new AccessFiles(world);
+    this.rules = new OidcRules(world);
     this.logouts = new Logouts(new SimClock(world));
   }
 
@@ -78,6 +81,8 @@ export class AccountRequests {
         return await this.#addToGroup(node, name);
       case "apply-file":
         return await this.files.editAndApply(node, name);
+      case "apply-rules":
+        return await this.rules.editAndApply(node, async () => await lastDotOf(node));
       case "logout":
         return await this.#logOut(node, name);
       default:

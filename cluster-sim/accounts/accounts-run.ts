@@ -181,6 +181,8 @@ export class AccountsRun {
       this.#ops = held.entries().reduce((sum, { upto }) => sum + upto, 0);
       examined.push(...this.#oracle.check(node, held, this.#run.findings));
       examined.push(...this.#requests.logouts.check(node, held, this.#run.findings).map(() => "logout"));
+      const sections = this.#requests.rules.check(node, held, this.#run.findings);
+      if (sections > 1) this.#run.count("concurrent sections examined");
       const { rights, keys } = node.operations.accounts.directory.current;
       const works =
         keys.length > 0 &&

@@ -1,4 +1,4 @@
-/** Draws the steps of the scenarios `accounts` and `logouts`. Few names and repositories, so that the sides of a cut collide. */
+/** Draws the steps of the scenarios `accounts`, `logouts` and `oidc`. Few names and repositories, so that the sides of a cut collide. */
 import { type NodeId, parseNodeId } from "../../shared/cluster/identity.ts";
 import type { Prng } from "../prng.ts";
 import {
@@ -18,7 +18,7 @@ export const REPOS = ["a", "b", "c"] as const;
 /** The first node is never wiped, so the cluster survives. This one is no member at first; its first wipe is its join. */
 export const NEWCOMER = parseNodeId("new");
 
-export function planAccounts(prng: Prng, drawn: Settings, scenario: "accounts" | "logouts"): Settings {
+export function planAccounts(prng: Prng, drawn: Settings, scenario: "accounts" | "logouts" | "oidc"): Settings {
   const places = [...drawn.places.slice(0, 3), { name: NEWCOMER, region: "eu-west", aheadMs: 0 } as const];
   const nodes = places.map(({ name }) => name);
   const accountSteps: AccountStep[] = [];
@@ -28,7 +28,8 @@ export function planAccounts(prng: Prng, drawn: Settings, scenario: "accounts" |
     const ofFiles = planFileRound(prng.branch(`files from ${fromMs}`), nodes, fromMs, toMs);
     const logouts =
       scenario === "logouts" ? planLogouts(prng.branch(`logouts from ${fromMs}`), nodes, fromMs, toMs) : [];
-    const round = [...planRound(prng, nodes, fromMs, toMs), ...ofGroup, ...ofFiles, ...logouts];
+    const rules = scenario === "oidc" ? planRules(prng.branch(`rules from ${fromMs}`), nodes, fromMs, toMs) : [];
+    const round = [...planRound(prng, nodes, fromMs, toMs), ...ofGroup, ...ofFiles, ...logouts, ...rules];
     accountSteps.push(...round.toSorted((left, right) => left.atMs - right.atMs));
     fromMs = toMs;
   }
@@ -78,5 +79,11 @@ function* planFileRound(prng: Prng, nodes: readonly NodeId[], fromMs: number, to
 function* planLogouts(prng: Prng, nodes: readonly NodeId[], fromMs: number, toMs: number): Generator<AccountStep> {
   for (let atMs = fromMs; atMs < toMs; atMs += prng.integer(1, 600)) {
     yield { atMs, node: prng.pick(nodes), kind: "logout", name: prng.pick(NAMES), repo: "" };
+  }
+}
+
+function* planRules(prng: Prng, nodes: readonly NodeId[], fromMs: number, toMs: number): Generator<AccountStep> {
+  for (let atMs = fromMs; atMs < toMs; atMs += prng.integer(1, 1_000)) {
+    yield { atMs, node: prng.pick(nodes), kind: "apply-rules", name: "", repo: "" };
   }
 }

@@ -23,7 +23,7 @@ export const FAULTS = ["cut", "cut", "heal", "heal", "crash", "wipe"] as const;
 /** How a node with an empty disk is configured. */
 export const SETUPS = ["auth and join", "join", "auth", "forceSolo"] as const;
 
-export type RequestKind = (typeof REQUESTS | typeof GROUP_REQUESTS)[number] | "apply-file" | "logout";
+export type RequestKind = (typeof REQUESTS | typeof GROUP_REQUESTS)[number] | "apply-file" | "apply-rules" | "logout";
 export type Setup = (typeof SETUPS)[number];
 
 export type AccountStep = {

@@ -49,6 +49,7 @@ export const SCENARIOS = [
   "lifecycle",
   "accounts",
   "logouts",
+  "oidc",
   "secrets",
   "upstreams",
   "edges",
@@ -212,6 +213,7 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   // These have their faults among their steps.
   accounts: [],
   logouts: [],
+  oidc: [],
   secrets: [],
   upstreams: [],
   edges: [],

@@ -46,7 +46,7 @@ export function drawStory({ seed, scenario: named, ...drawing }: Drawing): Story
   const scenario = named === "forgetting" ? prng.branch("scenario").pick(WITH_FLOORS) : named;
   const settings = drawSettings(prng.branch("settings"), scenario, drawing.safetyMs, named === "forgetting");
   const { safetyMs } = settings;
-  if (scenario === "accounts" || scenario === "logouts") {
+  if (scenario === "accounts" || scenario === "logouts" || scenario === "oidc") {
     return { seed, settings: planAccounts(prng.branch("accounts"), settings, scenario), faults: [], work: [] };
   }
   if (scenario === "secrets") {

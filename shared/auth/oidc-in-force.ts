@@ -2,7 +2,7 @@
  * Turns OIDC rules into the credentials that are in force.
  *
  * Nothing lets a token pass to a wider rule than the one that was meant for it. So a rule that cannot be used still
- * matches, and denies. Of concurrent versions, the latest gives the order, and each other must admit the token too.
+ * matches, and denies. Of concurrent versions, the latest gives the order, and all must admit the token.
  */
 import { isDeepStrictEqual } from "node:util";
 import { isJsonArray, isJsonObject } from "../encoding/json.ts";
@@ -25,8 +25,8 @@ export type RuleCredential = {
   readonly oidc: OidcRule;
   /** The unusable rules that precede this one. A token that matches any of them is refused. */
   readonly deniedBy?: readonly UnusableRule[];
-  /** The concurrent versions of the section. Each must admit the token as the same account, with at least these grants. */
-  readonly otherVersions?: readonly (readonly RuleCredential[])[];
+  /** Set while the section has several versions. Each must admit the token as the same account, with at least these grants. */
+  readonly allVersions?: readonly (readonly RuleCredential[])[];
 };
 
 export type RulesInForce = {
@@ -98,9 +98,10 @@ function withOwnerChecked(rule: RuleCredential | UnusableRule): RuleCredential |
 /** `localNames` are those of users and robots, which may have been added while a rule was, in a partition. */
 export function rulesInForce({ versions, revision }: AppliedSection, localNames: ReadonlySet<string>): RulesInForce {
   const all = versions.map((version) => inOrder(readVersion(version, localNames)));
-  const [latest = [], ...otherVersions] = all.map(({ credentials }) => credentials);
+  const allVersions = all.map(({ credentials }) => credentials);
+  const [latest = []] = allVersions;
   return {
-    credentials: otherVersions.length === 0 ? latest : narrowed(latest, otherVersions, revision),
+    credentials: allVersions.length === 1 ? latest : narrowed(latest, allVersions, revision),
     unusable: all.flatMap(({ unusable }) => unusable),
     names: new Set(all.flatMap(({ names }) => [...names])),
   };
@@ -144,23 +145,23 @@ function readablePart(raw: unknown): Omit<UnusableRule, "problem"> {
 /** A rule keeps its ID only if every version has it, because a session does not say which claims it was made for. */
 function narrowed(
   latest: readonly RuleCredential[],
-  otherVersions: readonly (readonly RuleCredential[])[],
+  allVersions: readonly (readonly RuleCredential[])[],
   revision: string,
 ): readonly RuleCredential[] {
-  const byAccount = otherVersions.map((version) => Map.groupBy(version, ({ oidc }) => `${oidc.name} ${oidc.issuer}`));
+  const byAccount = allVersions.map((version) => Map.groupBy(version, ({ oidc }) => `${oidc.name} ${oidc.issuer}`));
   return latest.flatMap((credential) => {
     const { id, oidc } = credential;
     const candidates = byAccount.map((version) => version.get(`${oidc.name} ${oidc.issuer}`) ?? []);
     if (candidates.some(({ length }) => length === 0)) return [];
     const isSame = (other: RuleCredential): boolean => other.id === id && hasGrantsOf(other.oidc, oidc);
-    if (candidates.every((version) => version.some(isSame))) return { ...credential, otherVersions };
+    if (candidates.every((version) => version.some(isSame))) return { ...credential, allVersions };
 
     const fingerprint = fingerprintOf(oidc);
     const rivals = candidates.flatMap((version) => {
       const alike = version.filter((other) => fingerprintOf(other.oidc) === fingerprint);
       return (alike.length > 0 ? alike : version).map((other) => other.oidc);
     });
-    return { ...credential, id: hashSecret(`${id} ${revision}`), oidc: limitedBy(oidc, rivals), otherVersions };
+    return { ...credential, id: hashSecret(`${id} ${revision}`), oidc: limitedBy(oidc, rivals), allVersions };
   });
 }
 

@@ -25,10 +25,12 @@ const CLOCK_TOLERANCE_SECONDS = 60;
 /** Expiry times are capped at the last year that RFC 3339 can represent. */
 const EXPIRES_MS_MAX = Date.UTC(9999, 0);
 
-export class OidcVerifier {
-  readonly #issuerKeys: IssuerKeys;
+type KeySource = Pick<IssuerKeys, "current" | "latest" | "unavailable">;
 
-  constructor(issuerKeys: IssuerKeys) {
+export class OidcVerifier {
+  readonly #issuerKeys: KeySource;
+
+  constructor(issuerKeys: KeySource) {
     this.#issuerKeys = issuerKeys;
   }
 
@@ -41,8 +43,8 @@ export class OidcVerifier {
     if (claims === undefined) return MALFORMED;
     const first = await this.#firstAdmitting({ token, claims, nowMs }, credentials);
     if ("reason" in first) return first;
-    const { id, oidc, otherVersions = [], expiresMs } = first;
-    for (const version of otherVersions) {
+    const { id, oidc, allVersions = [], expiresMs } = first;
+    for (const version of allVersions) {
       const other = await this.#firstAdmitting({ token, claims, nowMs }, version);
       if ("reason" in other || !isNoWider(oidc, other.oidc)) return deniedByConcurrent(oidc);
     }
@@ -135,12 +137,12 @@ export class OidcVerifier {
   }
 }
 
-/** Returns the shortest session lifetime of the rules matching a verified token. Skips keys: they may be stale. */
+/** Returns the shortest session lifetime of an account's rules matching a verified token. Skips keys: they may be stale. */
 export function shortestSessionMs(token: string, credentials: readonly Credential[]): number {
   const claims = decodeJwt(token);
-  return Math.min(
-    ...credentials.flatMap(({ oidc }) => (oidc !== undefined && matches(oidc, claims) ? sessionMsOf(oidc) : [])),
-  );
+  const [{ name, allVersions = [] } = {}] = credentials.filter(({ oidc }) => oidc !== undefined);
+  const rules = [...credentials, ...allVersions.flat()].flatMap(({ oidc }) => oidc ?? []);
+  return Math.min(...rules.filter((rule) => rule.name === name && matches(rule, claims)).map(sessionMsOf));
 }
 
 function isNoWider(rule: OidcRule, other: OidcRule): boolean {

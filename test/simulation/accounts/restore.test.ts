@@ -12,6 +12,7 @@ import {
   AUTH,
   accountsOf,
   addAlice,
+  applyRules,
   change,
   credentialsOf,
   grant,
@@ -19,6 +20,7 @@ import {
   mayPull,
   phaseOf,
   removeAlice,
+  ruleFor,
   setPassword,
 } from "./secure-cluster.ts";
 
@@ -407,3 +409,20 @@ test("a node that had left needs a member's admission after a restore too", asyn
   await cluster.world.runFor(10_000);
   expect([phaseOf(eu), keyOf(eu)]).toEqual(["ready", keyOf(cluster.at("us-1"))]);
 });
+
+test.each(["the section", "the node's key"])(
+  "rules restored from %s admit only whom later sections do",
+  async (from) => {
+    const config = { auth: { oidc: [ruleFor("kept"), ruleFor("removed")] } };
+    const { eu, goBack, resume } = await start(["eu-1"], config);
+    if (from === "the section") await applyRules(eu, "kept", "removed");
+    await goBack(
+      async () => await applyRules(eu, "kept", "added"),
+      async () => await applyRules(eu, "kept", "added", "removed"),
+    );
+
+    await resume();
+
+    expect(["kept", "removed", "added"].map((name) => credentialsOf(eu, name).length)).toEqual([1, 0, 0]);
+  },
+);

@@ -5,6 +5,7 @@ import type { Accounts } from "../../../nodes/cluster/accounts.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
 import type { StoredAccount } from "../../../shared/auth/account.ts";
 import type { Permission } from "../../../shared/auth/caller.ts";
+import type { OidcSectionRule } from "../../../shared/auth/oidc-section.ts";
 import type { Collection } from "../../../shared/crdt/document.ts";
 import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
@@ -47,6 +48,18 @@ export async function grant(member: Member, who: string, match: string, right: P
     async ({ changePermissions }) =>
       await changePermissions({ action: "grant", actor: "admin", who, rights: [right], match }),
   );
+}
+
+export function ruleFor(name: string): OidcSectionRule {
+  return { issuer: "https://issuer.test", audience: "registry", claims: { job: name }, name };
+}
+
+/** Replaces the `oidc` section by one rule for each name. */
+export async function applyRules(member: Member, ...names: readonly string[]): Promise<void> {
+  await member.run(async ({ accessSections }) => {
+    const basedOn = accessSections.list().oidc.revision;
+    await accessSections.setOidc("admin", { basedOn, rules: names.map(ruleFor), force: true });
+  });
 }
 
 type Pair = {

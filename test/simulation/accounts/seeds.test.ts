@@ -35,6 +35,20 @@ test("a token that was ended by a logout stays ended after cuts, crashes and wip
   }
 });
 
+test("concurrent OIDC sections admit only whom all of them do, equally at every node", {
+  timeout: effort(600_000, 3_600_000),
+}, async () => {
+  let conflicts = 0;
+  for (const seed of sampleSeeds(20, 100)) {
+    if (!IS_SOAK && conflicts > 0) break;
+    const { findings, requests } = await runStory(drawStory({ seed, scenario: "oidc", safetyMs: 30_000 }));
+
+    expect({ seed, findings }).toEqual({ seed, findings: [] });
+    conflicts += requests["concurrent sections examined"] ?? 0;
+  }
+  expect(conflicts).toBeGreaterThan(0);
+});
+
 test("secrets and keys converge through partitions, joins, leaves, evictions and restores, and no backup has one", {
   timeout: effort(600_000, 3_600_000),
 }, async () => {

@@ -83,7 +83,7 @@ const SLOW = [
   "e2e/guides/{access,deployment,generated-files,operations,other-registries,policy,production,region-outage,setup}",
   "e2e/guides/stolen-machine",
   "fuzz/corpus",
-  "integration/accounts/{access-interrupted,access-revocation,access-robots,access-warnings,admission,change-warnings}",
+  "integration/accounts/{access-sections,access-interrupted,access-revocation,access-robots,access-warnings,admission,change-warnings}",
   "integration/accounts/{generated-client,groups,in-use,jobs-token,jwks-file,key-rotation,logout-stream}",
   "integration/accounts/{claim-grants,loopback-peers,metric-names,secret-files}",
   "integration/backup/{all-images,bucket-recordings,recordings-between}",
