@@ -2,13 +2,14 @@
  * What applying an access file does about `oidc` and `sso`. The cluster has each once, and records which file applied
  * it. A file without the key leaves the section alone, unless it is that file: it then empties the section.
  */
-import { isDeepStrictEqual } from "node:util";
+
 import type { SectionsJson, SetOidcJson, SetSsoJson } from "../api/access-sections.ts";
 import { type OidcSectionRule, withPublicKeys } from "../auth/oidc-section.ts";
 import type { SectionName } from "../auth/sections.ts";
 import type { SsoSection } from "../auth/sso-section.ts";
 import { droppedRules, droppedSso } from "../config/superseded/dropped.ts";
 import { defined } from "../defined.ts";
+import { isSameJson } from "../encoding/same-json.ts";
 
 export type SectionChange =
   (SetOidcJson & { readonly action: "set-oidc" }) | (SetSsoJson & { readonly action: "set-sso" });
@@ -41,7 +42,7 @@ export function planSections(names: FileNames, { wanted, current, isForced }: Se
     const { file, versions } = current[section];
     const isOwn = file !== undefined && (file === names.name || file === names.replaces);
     if (content === undefined) return isOwn ? "empty" : "keep";
-    const isSame = isDeepStrictEqual(versions, JSON.parse(JSON.stringify([content])));
+    const isSame = isSameJson(versions, [content]);
     // An export, applied under any name, changes nothing.
     if (file !== undefined && !isOwn) return isSame && !isForced ? "keep" : "take-over";
     return isSame && file === names.name ? "keep" : "set";

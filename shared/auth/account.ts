@@ -1,10 +1,10 @@
 /** Names of accounts, and the cluster-wide documents that hold accounts, permissions and the audit log. */
 
 import { type Static, Type } from "typebox";
-import { STORED_OIDC } from "../config/superseded/published-oidc.ts";
 import { defineCollection } from "../crdt/document.ts";
 import { ANONYMOUS, PERMISSIONS } from "./caller.ts";
 import { KEY_EXCLUSIONS } from "./key-exclusions.ts";
+import { STORED_OIDC } from "./oidc-rule.ts";
 
 /** The first user, who always has every permission. */
 export const ADMIN = "admin";

@@ -4,8 +4,9 @@
  * Nothing lets a token pass to a wider rule than the one that was meant for it. So a rule that cannot be used still
  * matches, and denies. Of concurrent versions, the latest gives the order, and all must admit the token.
  */
-import { isDeepStrictEqual } from "node:util";
+
 import { isJsonArray, isJsonObject } from "../encoding/json.ts";
+import { canonicalJson, isSameJson } from "../encoding/same-json.ts";
 import { checkValue } from "../yaml/check-value.ts";
 import { signingKeysIn } from "./jwks.ts";
 import { type OidcRule, type RuleGrant, sessionMsOf } from "./oidc-rule.ts";
@@ -39,13 +40,7 @@ export type RulesInForce = {
 /** Ignores `grants`: a rule that only gains some keeps its sessions. */
 export function fingerprintOf(rule: OidcRule): string {
   const { issuer, audience, claims, name, keys } = rule;
-  return hashSecret(JSON.stringify([issuer, audience, sorted(claims), name, sessionMsOf(rule), keys]));
-}
-
-function sorted(pattern: unknown): unknown {
-  if (!isJsonObject(pattern)) return pattern;
-  const names = Object.keys(pattern).toSorted();
-  return names.map((name) => [name, sorted(pattern[name])]);
+  return hashSecret(canonicalJson([issuer, audience, claims, name, sessionMsOf(rule), keys]));
 }
 
 export function hasGrantsOf({ grants = [] }: OidcRule, other: OidcRule): boolean {
@@ -175,6 +170,6 @@ function limitedBy(rule: OidcRule, rivals: readonly OidcRule[]): OidcRule {
   return {
     ...rule,
     ...(sessionMs < sessionMsOf(rule) && { session: `${Math.floor(sessionMs / 1000)}s` }),
-    ...(!isDeepStrictEqual(grants, rule.grants ?? []) && { grants }),
+    ...(!isSameJson(grants, rule.grants ?? []) && { grants }),
   };
 }

@@ -11,7 +11,7 @@ export const SESSION_MS_MAX = 24 * 3_600_000;
 export const RULE_PERMISSIONS = ["pull", "push", "delete"] as const;
 
 /** A public JSON Web Key. */
-export const ISSUER_KEY = Type.Record(Type.String(), Type.String());
+const ISSUER_KEY = Type.Record(Type.String(), Type.String());
 export type IssuerKey = Static<typeof ISSUER_KEY>;
 
 export const RULE = Type.Object({
@@ -29,6 +29,26 @@ export type OidcRule = Static<typeof RULE> & {
   readonly grants?: RuleGrant[];
 };
 export type RuleGrant = { allow: (typeof RULE_PERMISSIONS)[number][]; match: string };
+
+/**
+ * A rule with a nested claim or a JWKS file is stored under `extended`, inside a placeholder that matches nothing, and so
+ * are the later rules of its issuer. Stored accounts have this form, and nodes of 0.8.0 read it.
+ */
+const STORED_RULE = Type.Object({
+  ...RULE.properties,
+  extended: Type.Optional(
+    Type.Object({ ...Type.Omit(RULE, ["name"]).properties, keySet: Type.Optional(Type.Integer()) }),
+  ),
+});
+
+export const STORED_OIDC = Type.Object({
+  oidc: Type.Array(STORED_RULE),
+  /** For each JWKS file, the hashes of its keys. A rule's `keySet` is a position in this list. */
+  keySets: Type.Optional(Type.Array(Type.Array(Type.String()))),
+  /** The keys of all JWKS files, by `hashOfKey`. */
+  issuerKeys: Type.Optional(Type.Record(Type.String(), ISSUER_KEY)),
+});
+export type StoredOidc = Static<typeof STORED_OIDC>;
 
 export function hashOfKey(key: IssuerKey): string {
   return hashSecret(JSON.stringify(key));

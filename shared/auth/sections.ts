@@ -4,9 +4,10 @@
  * Each is one document, so that its rules have one order. It is emptied but never deleted, because its existence is
  * what retires the nodes' own keys of that kind. A login must be admitted by each of its concurrent versions.
  */
-import { isDeepStrictEqual } from "node:util";
+
 import { type Static, Type } from "typebox";
 import { type DocumentVersion, defineCollection } from "../crdt/document.ts";
+import { isSameJson } from "../encoding/same-json.ts";
 import { hashSecret } from "./secret-hash.ts";
 
 export const SECTION_NAMES = ["oidc", "sso"] as const;
@@ -52,5 +53,5 @@ export function appliedSection(versions: readonly DocumentVersion<StoredSection>
 /** Both sides of a partition may have applied the same file. */
 export function distinctContents(section: AppliedSection | undefined): readonly unknown[] {
   const all = section?.versions.map(({ content }) => content) ?? [];
-  return all.filter((content, at) => all.findIndex((other) => isDeepStrictEqual(other, content)) === at);
+  return all.filter((content, at) => all.findIndex((other) => isSameJson(other, content)) === at);
 }

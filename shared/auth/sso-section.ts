@@ -1,7 +1,6 @@
 /** The `sso` section of an access file: how people log in by single sign-on. */
 import { type Static, Type } from "typebox";
 import type { ClusterDocument } from "../crdt/document.ts";
-import type { SecretUse } from "../policy/secret-uses.ts";
 import { parseDuration } from "../units.ts";
 import { checkValue } from "../yaml/check-value.ts";
 import { checkedString, closedObject } from "../yaml/fields.ts";
@@ -98,7 +97,9 @@ export function ssoSectionIn(content: unknown): SsoSection | undefined {
   return checked.kind === "valid" ? checked.value : undefined;
 }
 
-export function ssoSecretUses(document: ClusterDocument<StoredSection> | undefined): readonly SecretUse[] {
+export function ssoSecretUses(
+  document: ClusterDocument<StoredSection> | undefined,
+): readonly { secret: string; by: string }[] {
   const names = (document?.versions ?? []).flatMap(({ value }) => ssoSectionIn(value?.content)?.clientSecret ?? []);
   return [...new Set(names)].map((secret) => ({ secret, by: "single sign-on" }));
 }

@@ -1,11 +1,11 @@
 /** Turns the superseded keys of all nodes into the sections that replace them. It never chooses between differing settings. */
-import { isDeepStrictEqual } from "node:util";
 
 import type { IssuerKey } from "../../auth/oidc-rule.ts";
 import type { OidcSectionRule } from "../../auth/oidc-section.ts";
 import { missingOwnerProblem } from "../../auth/public-issuers.ts";
 import type { SsoSection } from "../../auth/sso-section.ts";
 import { defined } from "../../defined.ts";
+import { isSameJson } from "../../encoding/same-json.ts";
 import { REJECT_ON_DEFAULT, type WebhookRule } from "../../policy/sections/webhooks.ts";
 import type { NodeConfig } from "../sections.ts";
 import { oidcSectionOf } from "./oidc.ts";
@@ -48,7 +48,7 @@ export function migrate(files: readonly NodeFile[], keysIn: (path: string) => re
 
 function migrateOidc(nodes: readonly NodeFile[], keysIn: (path: string) => readonly IssuerKey[], into: Migration) {
   const found = findIn(nodes, ({ auth }) => oidcSectionOf(auth?.oidc ?? [], keysIn));
-  for (const same of groupEqual(found, isDeepStrictEqual)) {
+  for (const same of groupEqual(found, isSameJson)) {
     const rule = same[0].value;
     const subject = `the OIDC rule ${rule.name} for ${rule.issuer}`;
     const ownerless = missingOwnerProblem(rule);
@@ -107,7 +107,7 @@ function migrateWebhooks(nodes: readonly NodeFile[], into: Migration): void {
       authorizationSecret: addFileSecret(`${name}-authorization`, same, (one) => one.authorizationFile, into),
       events: webhook.events,
       match: webhook.match,
-      rejectOn: isDeepStrictEqual(webhook.rejectOn, REJECT_ON_DEFAULT) ? undefined : webhook.rejectOn,
+      rejectOn: isSameJson(webhook.rejectOn, REJECT_ON_DEFAULT) ? undefined : webhook.rejectOn,
     });
     (into.policy.webhooks ??= []).push({ name, ...rule });
     into.warnings.push(...partialWarnings(nodes, same, subject, "it will get the events of every node"));
@@ -116,7 +116,7 @@ function migrateWebhooks(nodes: readonly NodeFile[], into: Migration): void {
 
 function differingWebhookKeys(left: NodeWebhook, right: NodeWebhook): readonly string[] {
   const [one, other] = [comparableWebhook(left), comparableWebhook(right)];
-  return Object.keys(one).filter((key) => !isDeepStrictEqual(one[key], other[key]));
+  return Object.keys(one).filter((key) => !isSameJson(one[key], other[key]));
 }
 
 /** Paths belong to a machine, so it matters only whether they are set. */

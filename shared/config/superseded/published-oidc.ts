@@ -1,28 +1,8 @@
 /** The form in which a node publishes its `auth.oidc` for its peers. */
-import { type Static, Type } from "typebox";
-import { hashOfKey, ISSUER_KEY, type IssuerKey, type OidcRule, RULE } from "../../auth/oidc-rule.ts";
+import type { Static } from "typebox";
+import { hashOfKey, type IssuerKey, type OidcRule, type RULE, type StoredOidc } from "../../auth/oidc-rule.ts";
 
 type ConfiguredRule = Static<typeof RULE> & { readonly jwksFile?: string };
-
-/**
- * A rule with a nested claim or a JWKS file is stored under `extended`, inside a placeholder that matches nothing, and so
- * are the later rules of its issuer. Stored accounts have this form, and nodes of 0.8.0 read it.
- */
-const STORED_RULE = Type.Object({
-  ...RULE.properties,
-  extended: Type.Optional(
-    Type.Object({ ...Type.Omit(RULE, ["name"]).properties, keySet: Type.Optional(Type.Integer()) }),
-  ),
-});
-
-export const STORED_OIDC = Type.Object({
-  oidc: Type.Array(STORED_RULE),
-  /** For each JWKS file, the hashes of its keys. A rule's `keySet` is a position in this list. */
-  keySets: Type.Optional(Type.Array(Type.Array(Type.String()))),
-  /** The keys of all JWKS files, by `hashOfKey`. */
-  issuerKeys: Type.Optional(Type.Record(Type.String(), ISSUER_KEY)),
-});
-type StoredOidc = Static<typeof STORED_OIDC>;
 
 export function storedOidc(
   rules: readonly ConfiguredRule[],

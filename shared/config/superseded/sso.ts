@@ -1,8 +1,9 @@
 /** A node's key `auth.sso`, which counts until the cluster has an `sso` section. */
-import { isDeepStrictEqual } from "node:util";
+
 import { type Static, Type } from "typebox";
 import { SSO_DEFAULTS } from "../../auth/sso-defaults.ts";
 import { SSO_SECTION, type SsoSection } from "../../auth/sso-section.ts";
+import { isSameJson } from "../../encoding/same-json.ts";
 import { parseDuration } from "../../units.ts";
 import { closedObject } from "../../yaml/fields.ts";
 
@@ -37,7 +38,7 @@ export function publishedSso(sso: NodeSso | undefined): { readonly sso?: SsoSect
 /** Returns the keys of a node's settings that `section` does not have as they are. */
 export function ssoKeysDropped(ofNode: SsoSection, section: SsoSection): readonly string[] {
   const [before, after] = [comparable(ofNode), comparable(section)];
-  const changed = Object.keys(before).filter((key) => !isDeepStrictEqual(before[key], after[key]));
+  const changed = Object.keys(before).filter((key) => !isSameJson(before[key], after[key]));
   // One section has the consoles of all regions. Without the key, a node has its own addresses.
   const keepsConsoles =
     ofNode.consoleUrls?.every((url) => (section.consoleUrls ?? []).some((other) => isSameOrigin(url, other))) ??
@@ -56,8 +57,12 @@ function comparable(section: SsoSection): Readonly<Record<string, unknown>> {
     clientId: settings.clientId,
     clientSecret: settings.clientSecret !== undefined,
     groupsClaim: settings.groupsClaim,
-    require: new Map(Object.entries(settings.require ?? {}).map(([claim, value]) => [claim, new Set([value].flat())])),
-    scopes: settings.scopes && new Set(settings.scopes),
+    require: Object.fromEntries(Object.entries(settings.require ?? {}).map(([claim, value]) => [claim, asSet(value)])),
+    scopes: settings.scopes && asSet(settings.scopes),
     session: parseDuration(settings.session),
   };
+}
+
+function asSet(value: unknown): readonly string[] {
+  return [...new Set([value].flat().map((one) => JSON.stringify(one)))].toSorted();
 }

@@ -29,12 +29,8 @@ const CARRIERS: readonly string[] = [
   "shared/limits.ts",
 ];
 
-/** May call `outdatedMembers`, to refuse what a member cannot read. */
-const REFUSERS: readonly string[] = [
-  "nodes/cluster/accounts/signing-keys.ts",
-  "nodes/registry/secrets/manage-secrets.ts",
-  "nodes/registry/policy/apply-policy.ts",
-];
+/** May call `outdatedMembers`, to avoid what a member cannot read. To refuse that, call `expectMembersUpgraded`. */
+const REFUSERS: readonly string[] = ["nodes/cluster/accounts/signing-keys.ts"];
 
 const NAMED_PROTOCOL = /\bPROTOCOL_VERSION_\w+|\bprotocol(?:Min|Max)\b|\bconst \w*PROTOCOL\w* = \d/g;
 /** `.max` or `{ max }`, which counts in a file that mentions a protocol. */

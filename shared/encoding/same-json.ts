@@ -1,0 +1,12 @@
+import { isJsonObject } from "./json.ts";
+
+/** Like `JSON.stringify`, but the order of an object's keys makes no difference. */
+export function canonicalJson(value: unknown): string {
+  return JSON.stringify([value], (_key, inner: unknown) =>
+    isJsonObject(inner) ? Object.fromEntries(Object.entries(inner).toSorted(([a], [b]) => (a < b ? -1 : 1))) : inner,
+  );
+}
+
+export function isSameJson(left: unknown, right: unknown): boolean {
+  return canonicalJson(left) === canonicalJson(right);
+}
