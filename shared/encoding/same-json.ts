@@ -10,3 +10,8 @@ export function canonicalJson(value: unknown): string {
 export function isSameJson(left: unknown, right: unknown): boolean {
   return canonicalJson(left) === canonicalJson(right);
 }
+
+/** Returns a value or a list in a form for `isSameJson` in which order and repeats make no difference. */
+export function asSet(value: unknown): readonly string[] {
+  return [...new Set([value].flat().map((one) => canonicalJson(one)))].toSorted();
+}

@@ -5,7 +5,7 @@ import type { OidcSectionRule } from "../../auth/oidc-section.ts";
 import { missingOwnerProblem } from "../../auth/public-issuers.ts";
 import type { SsoSection } from "../../auth/sso-section.ts";
 import { defined } from "../../defined.ts";
-import { isSameJson } from "../../encoding/same-json.ts";
+import { asSet, isSameJson } from "../../encoding/same-json.ts";
 import { REJECT_ON_DEFAULT, type WebhookRule } from "../../policy/sections/webhooks.ts";
 import type { NodeConfig } from "../sections.ts";
 import { oidcSectionOf } from "./oidc.ts";
@@ -125,9 +125,9 @@ function comparableWebhook(webhook: NodeWebhook): Readonly<Record<string, unknow
     secretFile: webhook.secretFile !== undefined,
     previousSecretFile: webhook.previousSecretFile !== undefined,
     authorizationFile: webhook.authorizationFile !== undefined,
-    events: new Set(webhook.events),
+    events: asSet(webhook.events ?? []),
     match: webhook.match,
-    rejectOn: new Set(webhook.rejectOn ?? REJECT_ON_DEFAULT),
+    rejectOn: asSet(webhook.rejectOn ?? REJECT_ON_DEFAULT),
   };
 }
 

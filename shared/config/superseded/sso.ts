@@ -3,7 +3,7 @@
 import { type Static, Type } from "typebox";
 import { SSO_DEFAULTS } from "../../auth/sso-defaults.ts";
 import { SSO_SECTION, type SsoSection } from "../../auth/sso-section.ts";
-import { isSameJson } from "../../encoding/same-json.ts";
+import { asSet, isSameJson } from "../../encoding/same-json.ts";
 import { parseDuration } from "../../units.ts";
 import { closedObject } from "../../yaml/fields.ts";
 
@@ -61,8 +61,4 @@ function comparable(section: SsoSection): Readonly<Record<string, unknown>> {
     scopes: settings.scopes && asSet(settings.scopes),
     session: parseDuration(settings.session),
   };
-}
-
-function asSet(value: unknown): readonly string[] {
-  return [...new Set([value].flat().map((one) => JSON.stringify(one)))].toSorted();
 }
