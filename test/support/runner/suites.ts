@@ -113,7 +113,7 @@ const SLOW = [
   "property/policy-work",
   "registry-api/{long-lists,three-nodes}",
   "registry-api/hostile/{advisories,bodies,limits,many,no-effect,slow,wire-limits}",
-  "simulation/accounts/{admission,issuer-outage,people,seeds}",
+  "simulation/accounts/{admission,issuer-outage,people,seeds,sso-section}",
   "simulation/blobs/{batches,broken-link-cases,build-cache,fetch-ahead,five-hours,inner-ranges,interrupted-copies}",
   "simulation/blobs/{long-links,parallel-ranges,resume,seeds,slow-bucket,traffic,transfers}",
   "simulation/bucket/{copied-directory,duplicates,reclaim-cases,retention-policy,seeds,source-cases,succession,truth}",
