@@ -32,7 +32,7 @@ export function credentialProvider(hosts: readonly string[], audience: string): 
   const steps = [
     `start each kubelet (1.34 or later) with --image-credential-provider-config=${PATH} --image-credential-provider-bin-dir=/bin`,
     "if it has providers already, add this one to their file, and link /bin/sh into their directory",
-    `it also needs a rule in auth.oidc and a ClusterRole, both for the audience ${audience}: see ${manualPath("docs/kubernetes.md")}`,
+    `it also needs an OIDC rule in the access file and a ClusterRole, both for the audience ${audience}: see ${manualPath("docs/kubernetes.md")}`,
   ];
   return { path: PATH, content: `# ${PATH}\n${stringify(file, { lineWidth: 0 })}`, steps };
 }

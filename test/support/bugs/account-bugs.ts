@@ -73,6 +73,15 @@ export const ACCOUNT_BUGS = [
     seed: 1,
   },
   {
+    name: "read only the latest version of the OIDC rules",
+    breaks: "ended access stays ended",
+    file: "shared/auth/oidc-in-force.ts",
+    correct: "const all = versions.map(",
+    wrong: "const all = versions.slice(0, 1).map(",
+    scenario: "oidc",
+    seed: 2,
+  },
+  {
     name: "keep the signing key after a leave",
     breaks: "a former member has no key",
     file: "nodes/cluster/accounts/key-renewal.ts",

@@ -173,7 +173,7 @@ async function warningsOf(list: MirrorList, session: Session): Promise<readonly 
 }
 
 function checkKubeletOptions({ audience, registry, registryCa }: ClientOptions): void {
-  if (audience === "") throw usageError("--audience is empty", "give the audience of the rule in auth.oidc");
+  if (audience === "") throw usageError("--audience is empty", "give the audience of the OIDC rule");
   if (registryCa !== undefined) {
     throw usageError("kubelet takes no --registry-ca", "the runtime checks certificates: see config client containerd");
   }
