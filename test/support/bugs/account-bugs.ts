@@ -79,7 +79,7 @@ export const ACCOUNT_BUGS = [
     correct: "const all = versions.map(",
     wrong: "const all = versions.slice(0, 1).map(",
     scenario: "oidc",
-    seed: 2,
+    seed: 4,
   },
   {
     name: "keep the signing key after a leave",
