@@ -4,6 +4,7 @@ import { NO_INVITATIONS_FEATURE } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { settingsIn } from "../../registry/cluster/compare-settings.ts";
 import type { Invitations } from "../../registry/cluster/invitations.ts";
+import { isIgnoredKey } from "../../registry/cluster/superseded-key-alerts.ts";
 import { forwardCommand } from "../forward/forward-command.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { jsonReply } from "../response/reply.ts";
@@ -60,7 +61,8 @@ export const INVITATION_ROUTES: readonly Route[] = [
       );
       // The caller now has a member's certificate, so it may see the fingerprints.
       const { node, region } = parseToken(call.json.token);
-      const inRegion = settingsIn(region, await deps.operations.describeMembers(call.signal));
+      const members = await deps.operations.describeMembers(call.signal);
+      const inRegion = settingsIn(region, members, (key) => isIgnoredKey(deps.operations, key));
       return { ...redeemed, neighbours: inRegion.filter((member) => member.node !== node) };
     },
   }),

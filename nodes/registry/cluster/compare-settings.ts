@@ -10,19 +10,20 @@ export function compareSettings(
   isIgnored: (key: string) => boolean,
 ): SettingsDifferenceJson[] {
   const regions = new Set(members.flatMap(({ region }) => region ?? []));
-  return [...regions]
-    .toSorted()
-    .flatMap((region) => settingsDifferences(settingsIn(region, members)))
-    .map((difference) => ({ ...difference, keys: difference.keys.filter((key) => !isIgnored(key)) }))
-    .filter(({ keys }) => keys.length > 0);
+  return [...regions].toSorted().flatMap((region) => settingsDifferences(settingsIn(region, members, isIgnored)));
 }
 
 /** Returns each member of `region` once, by name. The result holds fingerprints, so only a member may see it. */
-export function settingsIn(region: string, members: readonly MemberDescription[]): readonly NeighbourJson[] {
+export function settingsIn(
+  region: string,
+  members: readonly MemberDescription[],
+  isIgnored: (key: string) => boolean,
+): readonly NeighbourJson[] {
   const byName = new Map<string, NeighbourJson>();
   for (const { node, region: own, status, report } of members) {
     if (node === undefined || own !== region || (status !== undefined && !isInCluster(status))) continue;
-    byName.set(node, report === undefined ? { node } : { node, settings: report.settings ?? {} });
+    const settings = Object.entries(report?.settings ?? {}).filter(([key]) => !isIgnored(key));
+    byName.set(node, report === undefined ? { node } : { node, settings: Object.fromEntries(settings) });
   }
   return [...byName.values()].toSorted((left, right) => (left.node < right.node ? -1 : 1));
 }

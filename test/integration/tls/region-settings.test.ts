@@ -57,6 +57,15 @@ test("join and status name the keys in which a node differs from its region, and
   expect(["192.0.2.77", "hook-secret", ...fingerprints].filter((secret) => shown.includes(secret))).toEqual([]);
 });
 
+test("join does not ask for a key that a section has superseded", async () => {
+  const { first, second, token } = await invited();
+  expect(await first.run("policy apply - --yes --force", "webhooks: []")).toMatchObject({ exitCode: 0 });
+
+  const { err } = await second.join(token);
+
+  expect([err.includes("refuseDeletes"), err.includes("webhooks")]).toEqual([true, false]);
+});
+
 test("a node that joins with --settings has them at its first start, beside the keys that join writes", async () => {
   const { second, joinWith, status } = await invited();
 
