@@ -445,11 +445,12 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   return { ...parts, departures: createDepartures(lower, accounts, parts.webhooks) };
 }
 
-async function openEvents({ core, config, ports, isRescue }: Awaited<ReturnType<typeof openReplication>>) {
+async function openEvents({ core, config, ports, restored, isRescue }: Awaited<ReturnType<typeof openReplication>>) {
   const events = new Events(core);
   const nodeWebhooks = nodeWebhooksOf(config.webhooks, ports.readWebhookFiles);
   const log = { store: events.store, onExpired: events.onExpired };
-  const webhooks = await Webhooks.open({ ...core, ...log, sendWebhook: ports.sendWebhook, nodeWebhooks, isRescue });
+  const { sendWebhook } = ports;
+  const webhooks = await Webhooks.open({ ...core, ...log, sendWebhook, nodeWebhooks, restored, isRescue });
   return { events, webhooks };
 }
 

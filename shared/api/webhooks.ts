@@ -73,11 +73,21 @@ const WebhookTestSchema = Type.Object({
 });
 export type WebhookTestJson = Static<typeof WebhookTestSchema>;
 
+/** The settings that a description lacks. Files and secrets belong to a machine or a cluster, so only their use counts. */
+const SendingSchema = Type.Object({
+  rejectOn: Type.Optional(Type.Array(Type.Integer())),
+  signs: Type.Boolean(),
+  signsWithPrevious: Type.Boolean(),
+  authorizes: Type.Boolean(),
+});
+export type WebhookSending = Static<typeof SendingSchema>;
+
 /** What a node tells another of its webhooks. A URL can be guessed from its `fingerprint`, so only members get that. */
 export const WebhookReportsSchema = Type.Array(
   Type.Object({
     webhook: DescriptionSchema,
     delivery: DeliverySchema,
+    sending: SendingSchema,
     fingerprint: Type.Optional(Type.String()),
   }),
 );

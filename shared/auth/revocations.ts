@@ -16,6 +16,10 @@ export type Revocation =
   | { readonly kind: "providers"; readonly name: string; readonly kept: Providers }
   /** The `oidc` or `sso` section admits only those whom `content` admits too. Without it, nobody. */
   | { readonly kind: "section"; readonly name: string; readonly content?: unknown }
+  /** The policy's webhook `name` sends nothing until the next apply. */
+  | { readonly kind: "webhook"; readonly name: string }
+  /** The key `name` of the nodes' configuration stays off, because the policy has had a `webhooks` section. */
+  | { readonly kind: "node-webhooks"; readonly name: "webhooks" }
   /** The eviction count of the node `name`. */
   | { readonly kind: "eviction"; readonly name: string; readonly count: number };
 

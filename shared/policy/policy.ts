@@ -201,6 +201,8 @@ export type PolicyView = {
   readonly wasApplied: () => boolean;
   /** Whether any version has had a `webhooks` section. From then on the key of the nodes' configuration is ignored. */
   readonly hasHadWebhooks: () => boolean;
+  /** The webhooks that a restore has paused until the next apply. */
+  readonly heldWebhooks: () => readonly string[];
   readonly webhookStart: (name: string) => WebhookStart | undefined;
   /** Why nothing may be deleted or evicted by `current()`: edits conflict, or one cannot be read. */
   readonly whyUnsettled: () => string | undefined;

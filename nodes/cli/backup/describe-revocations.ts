@@ -1,7 +1,7 @@
 import { ADMIN } from "../../../shared/auth/account.ts";
 import type { Revocation, Revocations } from "../../../shared/auth/revocations.ts";
 
-/** Returns warnings about the logins that will stop working, and how to replace them. */
+/** Returns warnings about the logins and webhooks that will stop working, and how to replace them. */
 export function describeRevocations({ changes }: Revocations, hasOtherMembers: boolean): readonly string[] {
   const condition = hasOtherMembers ? "after a total loss, " : "";
   const namesOf = (...kinds: readonly Revocation["kind"][]): readonly string[] => [
@@ -10,9 +10,14 @@ export function describeRevocations({ changes }: Revocations, hasOtherMembers: b
   ];
   const accounts = namesOf("secrets", "team-secrets");
   const sections = namesOf("section");
+  const webhooks = namesOf("webhook");
   const lines = [
     sections.length > 0 &&
       `later snapshots have changed ${sections.join(" and ")}, so only those whom every version admits can log in; apply the access file again`,
+    namesOf("node-webhooks").length > 0 &&
+      "a later snapshot's policy has had a webhooks section, so the key `webhooks` of the nodes' configuration stays off; apply a policy with the webhooks that you want",
+    webhooks.length > 0 &&
+      `the webhooks that later snapshots have removed or changed send nothing until you apply the policy again: ${webhooks.join(", ")}`,
     accounts.length > 0 &&
       `the passwords and tokens that later snapshots have replaced stay revoked; run meridian user passwd or meridian robot renew for: ${accounts.join(", ")}`,
     accounts.includes(ADMIN) &&

@@ -4,6 +4,7 @@
  */
 
 import type { ClusterDocument } from "../../../shared/crdt/document.ts";
+import { HELD_WEBHOOKS, HELD_WEBHOOKS_NAME, heldWebhooksOf } from "../../../shared/policy/held-webhooks.ts";
 import { policyKeyName } from "../../../shared/policy/key-names.ts";
 import type { Policy, PolicyView, UnreadablePolicy } from "../../../shared/policy/policy.ts";
 import {
@@ -44,6 +45,7 @@ export async function openPolicyView(
 ): Promise<PolicyView> {
   const lastReadable = await LastReadablePolicy.open(metadata, telemetry);
   const documents = await DocumentView.open(metadata, ANY_POLICY);
+  const holds = await DocumentView.open(metadata, HELD_WEBHOOKS);
   let cached: Snapshot | undefined;
   const snapshot = (): Snapshot => {
     const document = documents.get(POLICY_NAME);
@@ -64,7 +66,11 @@ export async function openPolicyView(
     current: () => snapshot().policy,
     revision: () => snapshot().revision,
     wasApplied: () => snapshot().document !== undefined,
-    hasHadWebhooks: () => snapshot().webhookStarts !== undefined || snapshot().policy.document.webhooks !== undefined,
+    hasHadWebhooks: () =>
+      snapshot().webhookStarts !== undefined ||
+      snapshot().policy.document.webhooks !== undefined ||
+      holds.get(HELD_WEBHOOKS_NAME) !== undefined,
+    heldWebhooks: () => heldWebhooksOf(holds.get(HELD_WEBHOOKS_NAME)),
     webhookStart: (name) => snapshot().webhookStarts?.get(name),
     whyUnsettled: () => {
       const { unreadable, texts } = snapshot();
@@ -73,7 +79,12 @@ export async function openPolicyView(
     },
     unreadable: () => snapshot().unreadable,
     refusedGlobs: () => snapshot().refusedGlobs,
-    onChange: (listener) => documents.onChange(listener),
+    onChange: (listener) => {
+      const subscriptions = [documents.onChange(listener), holds.onChange(listener)];
+      return () => {
+        for (const unsubscribe of subscriptions) unsubscribe();
+      };
+    },
   };
 }
 

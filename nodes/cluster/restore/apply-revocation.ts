@@ -18,6 +18,7 @@ import { TEAM_ROBOTS } from "../../../shared/auth/team-robot.ts";
 import { type Collection, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import { IN_USE_ACCOUNTS } from "../../../shared/crdt/in-use.ts";
 import { unreachable } from "../../../shared/invariant.ts";
+import { HELD_WEBHOOKS, HELD_WEBHOOKS_NAME, heldWebhooksOf } from "../../../shared/policy/held-webhooks.ts";
 import type { Random } from "../../ports/random.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { limitSection } from "./limit-section.ts";
@@ -54,6 +55,10 @@ export async function applyRevocation(transaction: Transaction, change: Revocati
     }
     case "section":
       return await limitSection(transaction, name, change.content);
+    case "webhook":
+      return await holdWebhooks(transaction, [name]);
+    case "node-webhooks":
+      return await holdWebhooks(transaction, []);
     case "eviction":
       // The new signing key carries these.
       return;
@@ -69,6 +74,11 @@ async function remove(transaction: Transaction, name: string, hidden: readonly s
   const all = new Set([...hidden, ...removals.versions.flatMap(({ value }) => value?.hidden ?? [])]);
   await transaction.putDocument(REMOVALS, name, { after: seenRemovals(removals, account), hidden: [...all] });
   for (const collection of [ACCOUNTS, PEOPLE]) await deleteIfLive(transaction, collection, name);
+}
+
+async function holdWebhooks(transaction: Transaction, names: readonly string[]): Promise<void> {
+  const held = heldWebhooksOf(await transaction.document(HELD_WEBHOOKS, HELD_WEBHOOKS_NAME));
+  await transaction.putDocument(HELD_WEBHOOKS, HELD_WEBHOOKS_NAME, { names: [...new Set([...held, ...names])] });
 }
 
 async function deleteIfLive(transaction: Transaction, collection: Collection<unknown>, name: string): Promise<void> {

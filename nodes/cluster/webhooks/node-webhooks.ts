@@ -1,4 +1,8 @@
-import { describeNodeWebhook, type WebhookConfig } from "../../../shared/config/superseded/webhooks.ts";
+import {
+  describeNodeWebhook,
+  sendingOfNodeWebhook,
+  type WebhookConfig,
+} from "../../../shared/config/superseded/webhooks.ts";
 import type { ReadWebhookFiles } from "../../ports/webhooks.ts";
 import { fingerprintOfUrl, type Webhook } from "./webhook.ts";
 
@@ -7,7 +11,7 @@ export function nodeWebhooksOf(configured: readonly WebhookConfig[], readFiles?:
   return configured.map((config, index) => ({
     description: describeNodeWebhook(config, index),
     consumer: fingerprintOfUrl(config.url),
-    rejectOn: config.rejectOn,
+    sending: sendingOfNodeWebhook(config),
     start: undefined,
     fingerprint: () => fingerprintOfUrl(config.url),
     target: async () => ({ url: config.url, signingKeys: [], authorization: undefined, ...(await readFiles?.(index)) }),

@@ -26,7 +26,7 @@ export type Outcome = {
 
 export async function postEvent(
   { clock, timers, sendWebhook }: PostEventDeps,
-  { description, rejectOn, target: readTarget }: Webhook,
+  { description, sending, target: readTarget }: Webhook,
   event: EventJson,
   signal: AbortSignal,
 ): Promise<Outcome> {
@@ -46,7 +46,7 @@ export async function postEvent(
       async (deadline) => await sendWebhook(message, deadline),
       signal,
     );
-    const outcome = outcomeOf(answer, rejectOn);
+    const outcome = outcomeOf(answer, sending.rejectOn);
     return { ...outcome, answer: { at: now(), ok: outcome.kind === "delivered", status: answer.status } };
   } catch (cause) {
     const reason = reasonOf(cause, description.urlSecret === undefined ? undefined : target?.url);

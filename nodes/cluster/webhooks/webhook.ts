@@ -1,5 +1,5 @@
 /** What a delivery knows of its webhook, wherever that is set. */
-import type { WebhookDescription } from "../../../shared/api/webhooks.ts";
+import type { WebhookDescription, WebhookSending } from "../../../shared/api/webhooks.ts";
 import { authorizationProblem, signingKeyProblem } from "../../../shared/auth/webhook-credentials.ts";
 import { defined } from "../../../shared/defined.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -14,7 +14,7 @@ export type Webhook = {
   readonly description: WebhookDescription;
   /** The key of its rows in the event log. */
   readonly consumer: string;
-  readonly rejectOn: readonly number[] | undefined;
+  readonly sending: WebhookSending;
   /** Without it, a new webhook begins at the latest event. */
   readonly start: WebhookStart | undefined;
   /** Returns `undefined` while the URL is unknown. */
@@ -34,7 +34,12 @@ export function policyWebhook(secrets: SecretValues, rule: WebhookRule, start?: 
   return {
     description: { name, source: "policy", format, ...defined({ origin, urlSecret, events, match }) },
     consumer: `webhook ${name}`,
-    rejectOn,
+    sending: {
+      ...defined({ rejectOn }),
+      signs: rule.signingSecret !== undefined,
+      signsWithPrevious: rule.previousSigningSecret !== undefined,
+      authorizes: rule.authorizationSecret !== undefined,
+    },
     start,
     fingerprint: () => {
       const known = url ?? secrets.read(urlSecret ?? "")?.trim();

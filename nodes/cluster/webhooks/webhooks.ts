@@ -1,12 +1,18 @@
 /** Keeps one delivery running for each webhook that is in force, and removes what others have left in the store. */
 import type { WebhookStatusJson } from "../../../shared/api/events.ts";
-import { SAMPLE_EVENT_TYPE, type WebhookReport, type WebhookTestJson } from "../../../shared/api/webhooks.ts";
+import {
+  SAMPLE_EVENT_TYPE,
+  type WebhookDeliveryJson,
+  type WebhookReport,
+  type WebhookTestJson,
+} from "../../../shared/api/webhooks.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { defined } from "../../../shared/defined.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { secretsOfWebhook } from "../../../shared/policy/sections/webhooks.ts";
+import type { RestoredNode } from "../../storage/metadata/restored-node.ts";
 import { sourceOf } from "../events/cloud-event.ts";
 import type { Events } from "../events/events.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -16,13 +22,18 @@ import { policyWebhook, type Webhook } from "./webhook.ts";
 import { WebhookDelivery, type WebhookDeliveryDeps } from "./webhook-delivery.ts";
 
 const DELIVERY_POLL_MS = 250;
+const IN_RESCUE = "this node sends nothing in rescue mode";
 
 export type WebhooksDeps = WebhookDeliveryDeps & {
-  readonly policy: Pick<PolicyView, "current" | "hasHadWebhooks" | "webhookStart" | "unreadable" | "onChange">;
+  readonly policy: Pick<
+    PolicyView,
+    "current" | "hasHadWebhooks" | "heldWebhooks" | "webhookStart" | "unreadable" | "onChange"
+  >;
   readonly secrets: Pick<Secrets, "read" | "onValueChanged">;
   /** They are in force until the policy has had a `webhooks` section. */
   readonly nodeWebhooks: readonly Webhook[];
   readonly onExpired: Events["onExpired"];
+  readonly restored: Pick<RestoredNode, "pending">;
   readonly isRescue: boolean;
 };
 
@@ -71,16 +82,12 @@ export class Webhooks {
 
   /** Answers `PeerCalls.webhooks`. */
   async reports(): Promise<readonly WebhookReport[]> {
+    if (this.#deps.isRescue) {
+      const delivery = { state: "paused", problem: IN_RESCUE, backlog: 0, rejected: 0 } as const;
+      return [...this.#wanted().values()].map(({ webhook }) => reportOf(webhook, delivery));
+    }
     await this.#tryToFollowPolicy();
-    const reports = this.#deliveries().map(async (delivery) => {
-      const { description, fingerprint } = delivery.webhook;
-      return {
-        webhook: description,
-        delivery: await delivery.describe(),
-        ...defined({ fingerprint: description.source === "configuration" ? fingerprint() : undefined }),
-      };
-    });
-    return await Promise.all(reports);
+    return await Promise.all(this.#deliveries().map(async (one) => reportOf(one.webhook, await one.describe())));
   }
 
   /** Ends the pause after a failure, such as the long one after a 410. */
@@ -122,7 +129,7 @@ export class Webhooks {
     signal: AbortSignal,
   ): Promise<readonly WebhookStatusJson[]> {
     const { clock, timers, store } = this.#deps;
-    if (this.#running.size + this.#wanted().size === 0) return [];
+    if (this.#deps.isRescue || this.#running.size + this.#wanted().size === 0) return [];
     const head = await store.head();
     let progress = { eventsLeft: Number.POSITIVE_INFINITY, atMs: 0 };
     for (;;) {
@@ -142,15 +149,36 @@ export class Webhooks {
   }
 
   #wanted(): ReadonlyMap<string, Wanted> {
-    const { policy, secrets, nodeWebhooks, isRescue } = this.#deps;
-    if (isRescue) return new Map();
+    const { policy, secrets, nodeWebhooks } = this.#deps;
     const wanted = policy.hasHadWebhooks()
       ? policy.current().webhooks.map((rule) => {
           const start = policy.webhookStart(rule.name);
-          return { webhook: policyWebhook(secrets, rule, start), version: JSON.stringify([rule, start]) };
+          const version = JSON.stringify([rule, start, policy.heldWebhooks().includes(rule.name)]);
+          return { webhook: policyWebhook(secrets, rule, start), version };
         })
       : nodeWebhooks.map((webhook) => ({ webhook, version: "" }));
-    return new Map(wanted.map((one) => [one.webhook.consumer, one]));
+    return new Map(
+      wanted.map(({ webhook, version }) => [webhook.consumer, { webhook: this.#guarded(webhook), version }]),
+    );
+  }
+
+  /** Asks before each attempt, because the end of a restore is not in step with `#followPolicy`. */
+  #guarded(webhook: Webhook): Webhook {
+    const target = async () => {
+      const reason = this.#whyPaused(webhook);
+      if (reason !== undefined) throw new Error(reason);
+      return await webhook.target();
+    };
+    return { ...webhook, target };
+  }
+
+  #whyPaused({ description: { name, source } }: Webhook): string | undefined {
+    const { policy, restored, isRescue } = this.#deps;
+    if (isRescue) return IN_RESCUE;
+    if (restored.pending !== undefined) return "this node was restored, and does not know yet whether it was removed";
+    if (source === "configuration") return policy.hasHadWebhooks() ? "the policy's webhooks replace it" : undefined;
+    if (!policy.heldWebhooks().includes(name)) return undefined;
+    return "a snapshot after the restored one has removed or changed it; apply the policy again";
   }
 
   async #tryToFollowPolicy(): Promise<void> {
@@ -158,11 +186,13 @@ export class Webhooks {
   }
 
   async #followPolicy(): Promise<void> {
+    // A delivery stores its position, and a rescue node writes nothing.
+    if (this.#deps.isRescue) return;
     await this.#mutex.run(async () => {
-      const { policy, isRescue } = this.#deps;
+      const { policy } = this.#deps;
       const wanted = this.#wanted();
       // Read with `wanted`, because the policy may change during the waits below.
-      const removesRows = policy.hasHadWebhooks() && policy.unreadable() === undefined && !isRescue;
+      const removesRows = policy.hasHadWebhooks() && policy.unreadable() === undefined;
       const outdated = [...this.#running].filter(([key, { version }]) => wanted.get(key)?.version !== version);
       await Promise.all(outdated.map(async ([key, { delivery }]) => await this.#stop(delivery, wanted.has(key))));
 
@@ -200,4 +230,9 @@ export class Webhooks {
     if (error instanceof InvariantError) throw error;
     this.#deps.telemetry.log("warn", "cannot use the event log", { error });
   }
+}
+
+function reportOf({ description, sending, fingerprint }: Webhook, delivery: WebhookDeliveryJson): WebhookReport {
+  const ofNode = description.source === "configuration" ? fingerprint() : undefined;
+  return { webhook: description, delivery, sending, ...defined({ fingerprint: ofNode }) };
 }

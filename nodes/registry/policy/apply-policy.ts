@@ -10,6 +10,7 @@ import { type AddedKeys, addedKeysIn } from "../../../shared/policy/added-keys.t
 import { HOW_TO_REMOVE_ALL, isEmptyInPlaceOfRules } from "../../../shared/policy/empty-policy.ts";
 import { hashOf } from "../../../shared/policy/fingerprint.ts";
 import { forgetWarnings } from "../../../shared/policy/forget-checks.ts";
+import { HELD_WEBHOOKS, HELD_WEBHOOKS_NAME, heldWebhooksOf } from "../../../shared/policy/held-webhooks.ts";
 import { limitWarnings } from "../../../shared/policy/limit-checks.ts";
 import { expectPolicyKnown, type Policy, type PolicyDocument, type PolicyView } from "../../../shared/policy/policy.ts";
 import { policyWarnings } from "../../../shared/policy/policy-warnings.ts";
@@ -151,7 +152,8 @@ export class ApplyPolicy {
   }
 
   /**
-   * Replaces every version that is known here, which resolves a conflict. An unchanged text creates no new version.
+   * Replaces every version that is known here, which resolves a conflict. An unchanged text creates no new version,
+   * unless it resumes webhooks that a restore has paused.
    * @throws {RegistryError} as `validate` does, also for an empty text in place of rules; 409 while a seed has
    * never answered, a member cannot read a key, or a webhook would be dropped without `force`; 412 when `ifRevision` is not in force.
    */
@@ -170,7 +172,9 @@ export class ApplyPolicy {
         throw new RegistryError("UNSUPPORTED", { revision: revisionOf(versions) }, { status: 412, message });
       }
       const [winner] = versions;
-      if (winner !== undefined && versions.every((one) => one.text === text)) {
+      const endsHolds = heldWebhooksOf(await transaction.document(HELD_WEBHOOKS, HELD_WEBHOOKS_NAME)).length > 0;
+      if (endsHolds) await transaction.putDocument(HELD_WEBHOOKS, HELD_WEBHOOKS_NAME, { names: [] });
+      else if (winner !== undefined && versions.every((one) => one.text === text)) {
         return { version: winner.version, isChanged: false };
       }
 
@@ -283,7 +287,8 @@ function droppedWebhookJson(dropped: string): RemovedProtectionJson {
 
 function droppedWebhooksError(dropped: readonly string[]): RegistryError {
   const message = `the first webhooks section ends those of the nodes' configuration, and would drop ${dropped.join("; ")}`;
-  const hint = "add a webhook with the same URL, as meridian config migrate prints it; --force accepts the loss";
+  const hint =
+    "add a webhook with the same URL and settings, as meridian config migrate prints it; --force accepts the loss";
   return new RegistryError("UNSUPPORTED", { dropped, hint }, { status: 409, message });
 }
 

@@ -35,6 +35,7 @@ import { readOrigins } from "../rows/origins.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf, type SelfRow } from "../schema/rows.ts";
 import { LaterMembers, membersOf } from "./later-members.ts";
+import { webhookRevocations } from "./webhook-revocations.ts";
 
 type Pair = { readonly earlier: MetadataReader; readonly later: MetadataReader; readonly seen: VersionVector };
 type Change<Value> = { readonly name: string } & Readonly<Record<"before" | "after", ClusterDocument<Value>>>;
@@ -65,6 +66,7 @@ export async function findRevocations(
       ...(await Array.fromAsync(sectionRevocations(later, own))),
       ...(await Array.fromAsync(accountRevocations(pair))),
       ...(await Array.fromAsync(permissionRevocations(pair))),
+      ...(await webhookRevocations(earlier, later, own)),
       ...laterEvictions(known, excludes).map(([name, count]) => ({ kind: "eviction", name, count }) as const),
     ];
     for (const change of found) changes.set(JSON.stringify(change), change);

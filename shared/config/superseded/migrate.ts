@@ -5,11 +5,12 @@ import type { OidcSectionRule } from "../../auth/oidc-section.ts";
 import { missingOwnerProblem } from "../../auth/public-issuers.ts";
 import type { SsoSection } from "../../auth/sso-section.ts";
 import { defined } from "../../defined.ts";
-import { asSet, isSameJson } from "../../encoding/same-json.ts";
+import { isSameJson } from "../../encoding/same-json.ts";
 import { REJECT_ON_DEFAULT, type WebhookRule } from "../../policy/sections/webhooks.ts";
 import type { NodeConfig } from "../sections.ts";
 import { oidcSectionOf } from "./oidc.ts";
 import { ssoKeysDropped, ssoSectionOf } from "./sso.ts";
+import { describeNodeWebhook, sendingOfNodeWebhook, type WebhookConfig, webhookKeysDropped } from "./webhooks.ts";
 
 const SSO_SECRET = "sso-client";
 /** Leaves room for a number and the longest suffix in the name of a secret. */
@@ -84,8 +85,6 @@ function migrateSso(nodes: readonly NodeFile[], into: Migration): void {
   into.warnings.push(...partialWarnings(nodes, found, "auth.sso", "the section lets people log in at every node"));
 }
 
-type NodeWebhook = NodeConfig["webhooks"][number];
-
 function migrateWebhooks(nodes: readonly NodeFile[], into: Migration): void {
   const names = new Set<string>();
   const found = findIn(nodes, ({ webhooks }) => webhooks);
@@ -114,21 +113,13 @@ function migrateWebhooks(nodes: readonly NodeFile[], into: Migration): void {
   }
 }
 
-function differingWebhookKeys(left: NodeWebhook, right: NodeWebhook): readonly string[] {
-  const [one, other] = [comparableWebhook(left), comparableWebhook(right)];
-  return Object.keys(one).filter((key) => !isSameJson(one[key], other[key]));
-}
-
-/** Paths belong to a machine, so it matters only whether they are set. */
-function comparableWebhook(webhook: NodeWebhook): Readonly<Record<string, unknown>> {
-  return {
-    secretFile: webhook.secretFile !== undefined,
-    previousSecretFile: webhook.previousSecretFile !== undefined,
-    authorizationFile: webhook.authorizationFile !== undefined,
-    events: asSet(webhook.events ?? []),
-    match: webhook.match,
-    rejectOn: asSet(webhook.rejectOn ?? REJECT_ON_DEFAULT),
-  };
+function differingWebhookKeys(left: WebhookConfig, right: WebhookConfig): readonly string[] {
+  const settingsOf = (config: WebhookConfig) => ({
+    ...describeNodeWebhook(config, 0),
+    ...sendingOfNodeWebhook(config),
+  });
+  const [one, other] = [settingsOf(left), settingsOf(right)];
+  return [...new Set([...webhookKeysDropped(one, other), ...webhookKeysDropped(other, one)])];
 }
 
 function unusedName({ hostname }: URL, names: Set<string>): string {

@@ -1,9 +1,17 @@
 /** The node's key `webhooks`, which works until the policy has had a section of that name. */
 import { type Static, Type } from "typebox";
 
-import type { WebhookDescription } from "../../api/webhooks.ts";
+import { EVENT_TYPES } from "../../api/events.ts";
+import type { WebhookDescription, WebhookSending } from "../../api/webhooks.ts";
+import { isWithin } from "../../auth/permissions.ts";
 import { defined } from "../../defined.ts";
-import { isWebhookUrl, WEBHOOK_FILTER_KEYS, WEBHOOK_URL_RULE } from "../../policy/sections/webhooks.ts";
+import { asSet, isSameJson } from "../../encoding/same-json.ts";
+import {
+  isWebhookUrl,
+  REJECT_ON_DEFAULT,
+  WEBHOOK_FILTER_KEYS,
+  WEBHOOK_URL_RULE,
+} from "../../policy/sections/webhooks.ts";
 import { closedObject } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 
@@ -49,4 +57,39 @@ export function describeNodeWebhook({ url, events, match }: WebhookConfig, index
   const { origin } = new URL(url);
   const name = `${index + 1} (${origin})`;
   return { name, source: "configuration", origin, format: "cloudevents", ...defined({ events, match }) };
+}
+
+export function sendingOfNodeWebhook(config: WebhookConfig): WebhookSending {
+  return {
+    ...defined({ rejectOn: config.rejectOn }),
+    signs: config.secretFile !== undefined,
+    signsWithPrevious: config.previousSecretFile !== undefined,
+    authorizes: config.authorizationFile !== undefined,
+  };
+}
+
+type WebhookSettings = Pick<WebhookDescription, "events" | "match" | "format"> & WebhookSending;
+
+/** Names the keys of a node's webhook `old` whose effect `next` lacks. More events or credentials drop nothing. */
+export function webhookKeysDropped(old: WebhookSettings, next: WebhookSettings): readonly string[] {
+  const isKept = {
+    events: new Set(old.events ?? EVENT_TYPES).isSubsetOf(new Set(next.events ?? EVENT_TYPES)),
+    match: isWithin(old.match ?? "**", next.match ?? "**") && !(getsRegionEvents(old) && hidesRegionEvents(next)),
+    format: old.format === next.format,
+    // One more status skips events, and with one fewer an event can hold up all that follow it.
+    rejectOn: isSameJson(asSet(old.rejectOn ?? REJECT_ON_DEFAULT), asSet(next.rejectOn ?? REJECT_ON_DEFAULT)),
+    secretFile: !old.signs || next.signs,
+    previousSecretFile: !old.signsWithPrevious || next.signsWithPrevious,
+    authorizationFile: !old.authorizes || next.authorizes,
+  };
+  return Object.entries(isKept).flatMap(([key, kept]) => (kept ? [] : key));
+}
+
+function getsRegionEvents(webhook: WebhookSettings): boolean {
+  return !hidesRegionEvents(webhook) && (webhook.events ?? EVENT_TYPES).some((type) => type.startsWith("region."));
+}
+
+/** These events have no repository, so a webhook with `match` gets them only if it lists them. */
+function hidesRegionEvents({ events, match }: WebhookSettings): boolean {
+  return match !== undefined && events === undefined;
 }

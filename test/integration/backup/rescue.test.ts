@@ -134,3 +134,17 @@ test("a rescue node with a live node's configuration neither takes its peer port
   expect((await rescue.client.get("/healthz/region")).status).toBe(503);
   await expect(startConfiguredNode({ data: dir, isRescue: true })).rejects.toThrow("no data directory");
 });
+
+test("a rescue node lists the policy's webhooks, and says that it sends nothing", async () => {
+  const data = newFolder();
+  await using node = await startConfiguredNode({ data });
+  await applyPolicy(node, newFolder(), "webhooks: [{ name: chat, urlSecret: a }, { name: deploy, urlSecret: b }]");
+  await node.stop();
+  await using rescue = await startConfiguredNode({ data, isRescue: true });
+
+  const { out } = await type(["webhook", "list", "--server", `http://${rescue.registry}`]);
+
+  for (const name of ["chat", "deploy"]) {
+    expect(out).toMatch(new RegExp(`^${name} .* paused [^]*^! ${name} at .*sends nothing in rescue mode$`, "m"));
+  }
+});

@@ -1,13 +1,9 @@
 import { expect, test } from "vitest";
-import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
-import { findRevocations } from "../../../nodes/storage/backup/find-revocations.ts";
-import { dumpMetadata, loadDump, rowsOfDump } from "../../../nodes/storage/backup/metadata-dump.ts";
-import { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
-import { DATA_FORMAT } from "../../../nodes/storage/repair/upgrades.ts";
-import { StoredView } from "../../../nodes/storage/rows/view.ts";
+import type { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { JOBS_ROBOT } from "../../../shared/auth/jobs-robot.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { restore, snapshotOf } from "../../support/simulated/snapshots.ts";
 import {
   AUTH,
   accountsOf,
@@ -26,7 +22,6 @@ import {
 
 const NEVER_MS = 2e12;
 
-const snapshotOf = ({ kv }: Member): SimKv => SimKv.from(kv.image());
 const keyOf = (member: Member) => accountsOf(member).directory.current.keys.map(({ id }) => id);
 const isWaiting = ({ node }: Member): boolean => node.operations.newNode.isWaiting;
 const declareTotalLoss = ({ node }: Member): void => node.operations.restored.declareTotalLoss();
@@ -34,16 +29,6 @@ const declareTotalLoss = ({ node }: Member): void => node.operations.restored.de
 async function renew(at: Member, hash: string, overlapMs: number): Promise<void> {
   const renewal = { hash, expiresMs: NEVER_MS, overlapMs };
   await at.run(async ({ manageAccounts }) => await manageAccounts.renew("admin", "alice", renewal));
-}
-
-/** Leaves the member stopped. Without `later`, it restores as 0.7.0 does, which stores no revocations. */
-async function restore(member: Member, snapshot: SimKv, later?: readonly SimKv[]): Promise<void> {
-  const readerOf = (kv: SimKv) => new MetadataReader(new StoredView(kv));
-  const changes = later && (await findRevocations(readerOf(snapshot), later.map(readerOf)));
-  await member.stop();
-  member.kv.restore([]);
-  member.keyFiles.restore();
-  await loadDump(member.kv, rowsOfDump(dumpMetadata(snapshot)), DATA_FORMAT, { blobs: new Map(), ...changes });
 }
 
 async function start(names: readonly string[], config: object = AUTH) {

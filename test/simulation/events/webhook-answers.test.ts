@@ -47,7 +47,8 @@ async function pushed(count: number, answer: Answer, keys: { rejectOn?: number[]
     const workers = new Workers(deps);
     const events = new Events({ ...deps, ageClock: new AgeClock(deps), workers });
     const { store, onExpired } = events;
-    const opening = Webhooks.open({ ...deps, policy, workers, store, onExpired, nodeWebhooks: [], isRescue: false });
+    const plainNode = { nodeWebhooks: [], restored: { pending: undefined }, isRescue: false };
+    const opening = Webhooks.open({ ...deps, ...plainNode, policy, workers, store, onExpired });
     const webhooks = await world.run(opening);
     workers.start();
     return { events, webhooks, workers };

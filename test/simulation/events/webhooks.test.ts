@@ -1,10 +1,14 @@
 import { Parse } from "typebox/value";
 import { describe, expect, test } from "vitest";
 
+import { describeRevocations } from "../../../nodes/cli/backup/describe-revocations.ts";
 import type { WebhookMessage } from "../../../nodes/ports/webhooks.ts";
 import { EventSchema } from "../../../shared/api/events.ts";
+import { NO_REVOCATIONS } from "../../../shared/auth/revocations.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
+import type { WebhookRule } from "../../../shared/policy/sections/webhooks.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { restore, snapshotOf } from "../../support/simulated/snapshots.ts";
 
 const [A, B] = ["http://a.test/path-secret", "http://b.test/path-secret"];
 const events: ["image.pushed"] = ["image.pushed"];
@@ -199,6 +203,26 @@ describe("the node's key `webhooks`", () => {
     expect(await rowsOf(us)).toEqual(["webhook chat", "webhook deploy"]);
   });
 
+  test("needs force if the section keeps its URL and less of the rest, at any member", async () => {
+    const { eu, us } = await start({ "eu-1": [A] });
+    const files = { secretFile: "/key", previousSecretFile: "/old", authorizationFile: "/token" };
+    await us.stop();
+    await us.start({ config: { webhooks: [{ url: A, events, match: "prod/**", rejectOn: [400], ...files }] } });
+    await us.runFor(5_000);
+    const secrets = { signingSecret: "key", previousSigningSecret: "old", authorizationSecret: "token" };
+    const whole = { ...HOOK, rejectOn: [400], ...secrets };
+    const narrow: WebhookRule = { name: "chat", url: A, events: ["image.blocked"], match: "prod/a", format: "slack" };
+
+    await expect(apply(eu, { webhooks: [narrow] })).rejects.toThrow(
+      "would drop the events, match, format of webhook 1 (http://a.test) of eu-1; " +
+        "the events, match, format, rejectOn, secretFile, previousSecretFile, authorizationFile of webhook 1 (http://a.test) of us-1",
+    );
+    await expect(apply(eu, { webhooks: [whole] })).rejects.toThrow(/drop the rejectOn of webhook 1 \S+ of eu-1$/);
+
+    await apply(eu, { webhooks: [whole, { name: "all", url: A, ...secrets }] });
+    expect(eu.parts.policy.hasHadWebhooks()).toBe(true);
+  });
+
   test("is dropped only with force, and never works again", async () => {
     const { eu, us, got } = await start({ "eu-1": [A], "us-1": [A, B] });
     await expect(apply(eu, { webhooks: [HOOK] })).rejects.toThrow(/would drop webhook 2 \(http:\/\/b\.test\) of us-1$/);
@@ -243,6 +267,64 @@ describe("the node's key `webhooks`", () => {
     await setSecret(eu, "url", A);
 
     expect(got(A)).toEqual(["waiting"]);
+  });
+});
+
+describe("an earlier snapshot", () => {
+  /** Restores eu-1 to its present state after a total loss. `later` is the policy of the next snapshot. */
+  async function goBack({ eu, us, statuses, settle }: Awaited<ReturnType<typeof start>>, later: PolicyDocument) {
+    statuses.set(A, 500);
+    await push(eu, "waiting");
+    const earlier = snapshotOf(eu);
+    await apply(eu, later, true);
+    await us.stop();
+    const changes = await restore(eu, earlier, [snapshotOf(eu)]);
+    statuses.clear();
+    await eu.start();
+    await settle();
+    eu.node.operations.restored.declareTotalLoss();
+    await settle();
+    await push(eu, "restored");
+    await settle();
+    return describeRevocations(changes?.revocations ?? NO_REVOCATIONS, false);
+  }
+
+  test("leaves the node's key off if a later one has had the section", async () => {
+    const started = await start({ "eu-1": [A] });
+    const { eu, got } = started;
+
+    const warnings = await goBack(started, { webhooks: [] });
+    await apply(eu, { repairAfter: "1h" });
+    await push(eu, "applied");
+
+    expect([got(A), warnings]).toEqual([[], [expect.stringContaining("key `webhooks`")]]);
+  });
+
+  test("keeps the node's key if no later one has had the section", async () => {
+    const started = await start({ "eu-1": [A] });
+
+    const warnings = await goBack(started, { repairAfter: "1h" });
+
+    expect([started.got(A), warnings]).toEqual([["waiting", "restored"], []]);
+  });
+
+  test("pauses the webhooks that a later one has removed or changed, until the policy is applied", async () => {
+    const started = await start();
+    const { eu, got, settle } = started;
+    const named = (name: string) => ({ name, url: `http://${name}.test/`, events });
+    const [moved, kept] = [named("moved"), named("kept")];
+    await apply(eu, { webhooks: [HOOK, moved, kept] });
+
+    const warnings = await goBack(started, { webhooks: [{ ...moved, url: B }, kept] });
+    await restart(eu);
+    // `moved` and `kept` had taken `waiting` before the snapshot.
+    expect([got(A), got(moved.url), got(B), got(kept.url)]).toEqual([[], ["waiting"], [], ["waiting", "restored"]]);
+    expect(await statesOf(eu)).toEqual(["deploy eu paused 2", "moved eu paused 1", "kept eu ok 0"]);
+    expect(warnings).toEqual([expect.stringMatching(/: deploy, moved$/)]);
+
+    await apply(eu, { webhooks: [HOOK, moved, kept] });
+    await settle();
+    expect(got(A)).toEqual(["waiting", "restored"]);
   });
 });
 

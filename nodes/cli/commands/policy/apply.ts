@@ -22,7 +22,10 @@ type PolicyChange = {
 export function defineApply(parent: CliCommand, session: Session): void {
   serverCommand(parent, "apply <file>")
     .description("Replace the policy in all regions, which also resolves a conflict. `-` reads standard input.")
-    .option("--force", "apply the first webhooks section although it drops webhooks of the nodes' configuration")
+    .option(
+      "--force",
+      "apply the first webhooks section although it drops or narrows webhooks of the nodes' configuration",
+    )
     .yesOption()
     .examples([["meridian policy apply policy.yaml", "shows the plan, and asks first"]])
     .action(async (file: string, options: ConfirmOptions & { readonly force?: true }) => {
