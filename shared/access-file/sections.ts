@@ -4,6 +4,7 @@
  */
 
 import type { SectionsJson, SetOidcJson, SetSsoJson } from "../api/access-sections.ts";
+import { credentialIdsOf, fingerprintOf, rulesByKey, rulesInForce } from "../auth/oidc-in-force.ts";
 import { type OidcSectionRule, withPublicKeys } from "../auth/oidc-section.ts";
 import type { SectionName } from "../auth/sections.ts";
 import type { SsoSection } from "../auth/sso-section.ts";
@@ -30,6 +31,8 @@ export type SectionsPlan = {
   readonly changes: readonly SectionChange[];
   /** What the changes do that needs `--force`. */
   readonly forced: readonly string[];
+  /** The names of the OIDC rules whose sessions end. */
+  readonly endsSessionsOf: readonly string[];
   /** The sections that are emptied because the file no longer has their key. */
   readonly takenOut: readonly SectionName[];
 };
@@ -72,8 +75,23 @@ export function planSections(names: FileNames, { wanted, current, isForced }: Se
       ...sectionsTo("take-over").map((one) => `takes ${one} over from the file ${JSON.stringify(current[one].file)}`),
       ...dropped.map((what) => `drops ${what}`),
     ],
+    endsSessionsOf: decisions.oidc === "keep" ? [] : rulesThatLoseSessions(current, rules ?? []),
     takenOut: sectionsTo("empty"),
   };
+}
+
+function rulesThatLoseSessions(
+  { oidc: { versions, ofNodes } }: SectionsJson,
+  rules: readonly OidcSectionRule[],
+): string[] {
+  const contents = versions.length > 0 ? versions : [ofNodes.map(({ rule }) => rule)];
+  const { credentials } = rulesInForce({ revision: "", versions: contents.map((content) => ({ content })) }, new Set());
+  const byNode = [...new Set(ofNodes.flatMap(({ nodes }) => nodes))].map((node) =>
+    ofNodes.filter(({ nodes }) => nodes.includes(node)).flatMap(({ rule }) => rulesByKey(rule)),
+  );
+  const ids = credentialIdsOf(rules, credentials, "planned", byNode);
+  const ended = credentials.filter(({ id, oidc }) => ids[fingerprintOf(oidc)]?.includes(id) !== true);
+  return [...new Set(ended.map(({ oidc }) => oidc.name))];
 }
 
 export function isSectionChange(step: { readonly action: string }): step is SectionChange {

@@ -45,17 +45,37 @@ export type SectionsJson = Static<typeof SectionsSchema>;
 const CHANGE = {
   basedOn: text("The `revision` that the change was planned against. Any other is refused with 409."),
   file: Type.Optional(checkedString(isAccessFileName, ACCESS_FILE_NAME_RULE)),
-  force: Type.Optional(flag("Apply the first section although it lacks some of what the nodes' own keys have.")),
+  force: Type.Optional(
+    flag(
+      "Apply the section although it may lock the caller out, or is the first and lacks some of what the nodes' own keys have.",
+    ),
+  ),
   dryRun: Type.Optional(flag("Only check whether the change would be refused.")),
 };
 
-const SetOidcSchema = strictObject({ ...CHANGE, rules: OIDC_SECTION });
+const SetOidcSchema = strictObject({
+  ...CHANGE,
+  rules: OIDC_SECTION,
+  token: optionalText(
+    "The OIDC token that the caller has logged in with, to show that the new rules admit it. It is not stored.",
+  ),
+});
 export type SetOidcJson = Static<typeof SetOidcSchema>;
 const SetSsoSchema = strictObject({ ...CHANGE, settings: Type.Optional(SSO_SECTION) });
 export type SetSsoJson = Static<typeof SetSsoSchema>;
 
+const SectionOutcomeSchema = Type.Object({
+  ...AccessOutcomeSchema.properties,
+  endsOwnLogin: Type.Optional(
+    flag(
+      "The change ends the caller's login, and it cannot be shown that they could log in again. Without `force`, that is refused with 409.",
+    ),
+  ),
+});
+export type SectionOutcomeJson = Static<typeof SectionOutcomeSchema>;
+
 export const ACCESS_SECTIONS_API = defineEndpoints("accessSections", {
   list: { method: "GET", path: "/access/sections", response: SectionsSchema },
-  setOidc: { method: "PUT", path: "/access/sections/oidc", body: SetOidcSchema, response: AccessOutcomeSchema },
-  setSso: { method: "PUT", path: "/access/sections/sso", body: SetSsoSchema, response: AccessOutcomeSchema },
+  setOidc: { method: "PUT", path: "/access/sections/oidc", body: SetOidcSchema, response: SectionOutcomeSchema },
+  setSso: { method: "PUT", path: "/access/sections/sso", body: SetSsoSchema, response: SectionOutcomeSchema },
 });

@@ -87,6 +87,10 @@ function hasFixedRoot(pattern: unknown): boolean {
   return typeof pattern === "string" && /^[^*/]+(?:\/|$)/.test(pattern);
 }
 
+export function namesClaim(template: string): boolean {
+  return claimsIn(template).some((name) => CLAIM_NAME.test(name) && !name.includes(".."));
+}
+
 function claimsIn(template: string): readonly string[] {
   return Array.from(template.matchAll(CLAIM), ([, name = ""]) => name);
 }

@@ -30,3 +30,19 @@ function matchesWildcard(pattern: string, text: string): boolean {
   }
   return text.startsWith(first) && text.slice(offset).endsWith(last);
 }
+
+/** Whether one value can match both patterns. A claim that is a list may match each with another of its values. */
+export function patternsOverlap(left: unknown, right: unknown): boolean {
+  if (isJsonObject(left) && isJsonObject(right)) {
+    return Object.keys(left).every((name) => !Object.hasOwn(right, name) || patternsOverlap(left[name], right[name]));
+  }
+  if (typeof left !== "string" || typeof right !== "string") return false;
+  if (!left.includes("*")) return matchesWildcard(right, left);
+  if (!right.includes("*")) return matchesWildcard(left, right);
+  const startOf = (pattern: string): string => pattern.slice(0, pattern.indexOf("*"));
+  const endOf = (pattern: string): string => pattern.slice(pattern.lastIndexOf("*") + 1);
+  return (
+    (left.startsWith(startOf(right)) || right.startsWith(startOf(left))) &&
+    (left.endsWith(endOf(right)) || right.endsWith(endOf(left)))
+  );
+}

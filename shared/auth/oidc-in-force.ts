@@ -9,7 +9,8 @@ import { isJsonArray, isJsonObject } from "../encoding/json.ts";
 import { canonicalJson, isSameJson } from "../encoding/same-json.ts";
 import { checkValue } from "../yaml/check-value.ts";
 import { signingKeysIn } from "./jwks.ts";
-import { type OidcRule, type RuleGrant, sessionMsOf } from "./oidc-rule.ts";
+import { allows, areCoveredBy, hasGrantsOf, stricterBefore } from "./oidc-precedence.ts";
+import { type OidcRule, sessionMsOf } from "./oidc-rule.ts";
 import { OIDC_SECTION_RULE, type OidcSectionRule, oidcProblems } from "./oidc-section.ts";
 import { missingOwnerProblem } from "./public-issuers.ts";
 import { hashSecret } from "./secret-hash.ts";
@@ -43,33 +44,56 @@ export function fingerprintOf(rule: OidcRule): string {
   return hashSecret(canonicalJson([issuer, audience, claims, name, sessionMsOf(rule), keys]));
 }
 
-export function hasGrantsOf({ grants = [] }: OidcRule, other: OidcRule): boolean {
-  return (other.grants ?? []).every(({ allow, match }) => allow.every((right) => allows(grants, right, match)));
-}
-
-function allows(grants: readonly RuleGrant[], right: RuleGrant["allow"][number], match: string): boolean {
-  return grants.some((grant) => grant.match === match && grant.allow.includes(right));
-}
-
 export function rulesByKey({ jwks, ...rule }: OidcSectionRule): readonly OidcRule[] {
   return jwks === undefined ? [rule] : signingKeysIn(jwks.keys).keys.map((key) => ({ ...rule, keys: [key] }));
 }
 
-/** Returns the IDs to store with `rules`. A rule that is in force keeps its own, and so its sessions. */
+/**
+ * Returns the IDs to store with `rules`. A rule that is in force keeps its own, and so its sessions, unless a stricter
+ * rule now takes some of its tokens. `ofNodes` has the rules of each node's `auth.oidc`, which that node tried first.
+ */
 export function credentialIdsOf(
   rules: readonly OidcSectionRule[],
   inForce: readonly RuleCredential[],
   revision: string,
+  ofNodes: readonly (readonly OidcRule[])[] = [],
 ): Record<string, string[]> {
   const current = Map.groupBy(inForce, ({ oidc }) => fingerprintOf(oidc));
-  const ids = new Map<string, string[]>();
-  for (const rule of rules.flatMap(rulesByKey)) {
-    const fingerprint = fingerprintOf(rule);
+  const orders = [inForce.map(({ oidc }) => oidc), ...ofNodes].map(orderOf);
+  const wanted = orderOf(rules.flatMap(rulesByKey));
+  const ids = wanted.rules.entries().map(([fingerprint, rule]): [string, string[]] => {
     const kept = (current.get(fingerprint) ?? []).filter(({ oidc }) => hasGrantsOf(rule, oidc)).map(({ id }) => id);
+    const stricter = kept.length === 0 ? [] : (wanted.stricterThan(fingerprint) ?? []);
+    const isKept = kept.length > 0 && orders.every((order) => hasHeldBack(order, fingerprint, stricter));
     // The revision keeps the sessions of a removed rule from coming back with it.
-    ids.getOrInsert(fingerprint, kept.length > 0 ? [...new Set(kept)] : [hashSecret(`${fingerprint} ${revision}`)]);
-  }
+    return [fingerprint, isKept ? [...new Set(kept)] : [hashSecret(`${fingerprint} ${revision}`)]];
+  });
   return Object.fromEntries(ids);
+}
+
+/** A list of rules by their fingerprints, without those that repeat an earlier one. */
+type Order = {
+  readonly rules: ReadonlyMap<string, OidcRule>;
+  /** Returns `undefined` if the list lacks that rule. */
+  readonly stricterThan: (fingerprint: string) => readonly OidcRule[] | undefined;
+};
+
+function orderOf(all: readonly OidcRule[]): Order {
+  const rules = new Map<string, OidcRule>();
+  for (const rule of all) rules.getOrInsert(fingerprintOf(rule), rule);
+  const [fingerprints, distinct] = [[...rules.keys()], [...rules.values()]];
+  return {
+    rules,
+    stricterThan: (one) => (rules.has(one) ? stricterBefore(distinct, fingerprints.indexOf(one)) : undefined),
+  };
+}
+
+/**
+ * Whether, in that order, no token of `stricter` can have a session of the rule. An earlier rule that gave as much does
+ * not show that, because the rule kept its sessions when that one was added.
+ */
+function hasHeldBack(order: Order, fingerprint: string, stricter: readonly OidcRule[]): boolean {
+  return stricter.length === 0 || areCoveredBy(stricter, order.stricterThan(fingerprint) ?? stricter);
 }
 
 /** Takes the rules in their order, and tells each usable one which unusable ones precede it. */
@@ -137,21 +161,29 @@ function readablePart(raw: unknown): Omit<UnusableRule, "problem"> {
   };
 }
 
-/** A rule keeps its ID only if every version has it, because a session does not say which claims it was made for. */
+/**
+ * A rule keeps its ID only if every version has it, and after the same stricter rules, because a session does not say
+ * which claims it was made for.
+ */
 function narrowed(
   latest: readonly RuleCredential[],
   allVersions: readonly (readonly RuleCredential[])[],
   revision: string,
 ): readonly RuleCredential[] {
   const byAccount = allVersions.map((version) => Map.groupBy(version, ({ oidc }) => `${oidc.name} ${oidc.issuer}`));
+  const orders = allVersions.map((version) => orderOf(version.map(({ oidc }) => oidc)));
   return latest.flatMap((credential) => {
     const { id, oidc } = credential;
     const candidates = byAccount.map((version) => version.get(`${oidc.name} ${oidc.issuer}`) ?? []);
     if (candidates.some(({ length }) => length === 0)) return [];
     const isSame = (other: RuleCredential): boolean => other.id === id && hasGrantsOf(other.oidc, oidc);
-    if (candidates.every((version) => version.some(isSame))) return { ...credential, allVersions };
-
     const fingerprint = fingerprintOf(oidc);
+    const stricter = orders.flatMap((order) => order.stricterThan(fingerprint) ?? []);
+    const isInAll = candidates.every((version) => version.some(isSame));
+    if (isInAll && orders.every((order) => hasHeldBack(order, fingerprint, stricter))) {
+      return { ...credential, allVersions };
+    }
+
     const rivals = candidates.flatMap((version) => {
       const alike = version.filter((other) => fingerprintOf(other.oidc) === fingerprint);
       return (alike.length > 0 ? alike : version).map((other) => other.oidc);

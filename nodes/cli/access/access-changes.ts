@@ -4,7 +4,7 @@ import { type AccessChange, isRemoval } from "../../../shared/access-file/change
 import type { DeclaredRobot } from "../../../shared/access-file/robots.ts";
 import { isSectionChange } from "../../../shared/access-file/sections.ts";
 import type { AccessOutcomeJson } from "../../../shared/api/access-outcome.ts";
-import { ACCESS_SECTIONS_API } from "../../../shared/api/access-sections.ts";
+import { ACCESS_SECTIONS_API, type SectionOutcomeJson } from "../../../shared/api/access-sections.ts";
 import { ACCOUNTS_API, type GrantJson } from "../../../shared/api/accounts.ts";
 import { GROUPS_API } from "../../../shared/api/groups.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
@@ -38,7 +38,7 @@ export async function sendChange(
   api: ManagementClient,
   change: AccessChange,
   signal: AbortSignal,
-): Promise<AccessOutcomeJson | undefined> {
+): Promise<SectionOutcomeJson | undefined> {
   if (change.action === "set-oidc") {
     const { action: _, ...json } = change;
     return await api.request(ACCESS_SECTIONS_API.setOidc, { json }, signal);

@@ -3,6 +3,7 @@ import { currentRules, type SectionChange, type WantedSections } from "../../../
 import type { SectionsJson } from "../../../shared/api/access-sections.ts";
 import type { AccountJson } from "../../../shared/api/accounts.ts";
 import { describeRule, type OidcSectionRule, oidcProblems } from "../../../shared/auth/oidc-section.ts";
+import { oidcSizeProblems } from "../../../shared/auth/oidc-size.ts";
 import type { SsoSection } from "../../../shared/auth/sso-section.ts";
 import type { Problem } from "../../../shared/yaml/problem.ts";
 import type { AccessFile } from "./access-file.ts";
@@ -23,6 +24,7 @@ export function* ruleProblems(
   state: AccessState,
 ): Generator<Problem> {
   yield* oidcProblems(oidc);
+  yield* oidcSizeProblems(oidc);
   const inForce = new Set(currentRules(state.sections).map(({ name }) => name));
   for (const [at, { name }] of oidc.entries()) {
     if (inForce.has(name)) continue;
@@ -48,13 +50,6 @@ export function withRules(rules: readonly OidcSectionRule[] | undefined, state: 
   if (rules === undefined) return state;
   const added = rules.map(({ name }): [string, AccountJson] => [name, { name, kind: "oidc" }]);
   return { ...state, accounts: new Map([...added, ...[...state.accounts].filter(([, { kind }]) => kind !== "oidc")]) };
-}
-
-/** Whether the caller could no longer log in at all after the change. */
-export function locksOut(change: SectionChange, { accounts, caller }: AccessState): boolean {
-  const kind = accounts.get(caller.name)?.kind;
-  if (change.action === "set-sso") return kind === "sso" && change.settings === undefined;
-  return kind === "oidc" && !change.rules.some(({ name }) => name === caller.name);
 }
 
 /** Returns what the change does to the entries in force, as the lines of a plan. */

@@ -5,6 +5,7 @@
 import type { GrantJson } from "../../../shared/api/accounts.ts";
 import { ACCOUNT_NAME_RULE, ADMIN, isAccountName } from "../../../shared/auth/account.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
+import { namesClaim } from "../../../shared/auth/claim-grants.ts";
 import { GROUP_NAME_RULE, granteeOf, groupIn, isGroupName } from "../../../shared/auth/group.ts";
 import { isWithin } from "../../../shared/auth/permissions.ts";
 import { globProblem } from "../../../shared/glob/syntax.ts";
@@ -80,7 +81,12 @@ function* groupProblems(group: string, members: readonly string[], state: Access
 
 function* grantProblems({ to, allow, match }: FileGrant, state: AccessState): Generator<[keyof FileGrant, string]> {
   const problem = globProblem(match, "repository");
-  if (problem !== undefined) yield ["match", problem];
+  if (problem !== undefined && namesClaim(match)) {
+    yield [
+      "match",
+      `is ${quoted(match)}, but only the grants of an oidc rule can use a claim; move it to that rule's grants`,
+    ];
+  } else if (problem !== undefined) yield ["match", problem];
   const [group, account] = [groupIn(to), state.accounts.get(to)];
   if (group !== undefined) {
     if (!isGroupName(group)) yield ["to", `must name a group of ${GROUP_NAME_RULE}`];

@@ -17,13 +17,15 @@ export type PlanReport = Pick<AccessPlan, "changes" | "prunable" | "kept"> & {
   readonly takenOut?: readonly string[];
   /** What the changes of `oidc` and `sso` do that needs `--force`, if anything. */
   readonly needsForce?: readonly string[];
+  /** The names of the OIDC rules whose sessions end, if there are any. */
+  readonly endsSessionsOf?: readonly string[];
   /** With `--prune`, the team robots that keep grants which the file lacks, and those that lose some. */
   readonly teamRobots?: { readonly spared: readonly string[]; readonly cutOff: readonly string[] };
 };
 
 export function reportOf({ name, isPruning, spared }: PlanInput, plan: AccessPlan, state: AccessState): PlanReport {
   const { changes, prunable, kept, result, takenOut } = plan;
-  const { forced } = plan.sections;
+  const { forced, endsSessionsOf } = plan.sections;
   const report = {
     ...defined({ name }),
     changes,
@@ -31,6 +33,7 @@ export function reportOf({ name, isPruning, spared }: PlanInput, plan: AccessPla
     kept,
     ...(takenOut.length > 0 && { takenOut }),
     ...(forced.length > 0 && { needsForce: forced }),
+    ...(endsSessionsOf.length > 0 && { endsSessionsOf }),
   };
   if (!isPruning) return report;
   const revoked = changes.flatMap((change) => (change.action === "revoke" ? change : []));
@@ -43,7 +46,7 @@ export function reportOf({ name, isPruning, spared }: PlanInput, plan: AccessPla
 
 /** `isEmpty`: the file lists nothing, as when a former name is retired. The other files are then the ones in use. */
 export function planText(
-  { name, changes, prunable, kept, teamRobots, takenOut = [], needsForce = [] }: PlanReport,
+  { name, changes, prunable, kept, teamRobots, takenOut = [], needsForce = [], endsSessionsOf }: PlanReport,
   isEmpty: boolean,
   sections: SectionsJson,
 ): string {
@@ -52,6 +55,7 @@ export function planText(
     describeChange(change),
     ...(isSectionChange(change) ? sectionDetails(change, sections).map((line) => `    ${line}`) : []),
   ]);
+  if (endsSessionsOf !== undefined) lines.push(`! ends the sessions of: ${endsSessionsOf.join(", ")}`);
   for (const what of needsForce) lines.push(`! only with --force: ${what}`);
   for (const robot of takenOut) {
     lines.push(`! taken out of the file, but the account ${robot} stays; meridian robot rm ${robot} removes it`);

@@ -111,9 +111,19 @@ export class Authenticator {
     return new Principal(this.#deps, login);
   }
 
+  /** Checks an OIDC token against rules that need not be in force. @throws {RegistryError} `UNAVAILABLE` */
+  async verifyOidc(token: string, credentials: readonly Credential[]): Promise<Login | OidcRefusal> {
+    return await (await this.#verifier()).verify(token, credentials, this.#deps.clock.wallMs());
+  }
+
   tokenContext(): TokenContext {
     const { accounts, cluster, clock } = this.#deps;
     return { keys: accounts.directory.current.keys, cluster, nowMs: clock.wallMs(), knownTokens: accounts.knownTokens };
+  }
+
+  async #verifier(): Promise<OidcVerifier> {
+    this.#oidc ??= import("./oidc.ts").then((module) => new module.OidcVerifier(this.#deps.accounts.issuerKeys));
+    return await this.#oidc;
   }
 
   async #checkToken(token: string): Promise<Principal> {
@@ -156,8 +166,7 @@ export class Authenticator {
     const { byName, credentials } = this.#deps.accounts.directory.current;
     let refusal: AuthFailure;
     if (isJwt(password)) {
-      this.#oidc ??= import("./oidc.ts").then((module) => new module.OidcVerifier(this.#deps.accounts.issuerKeys));
-      const oidc = await this.#oidc;
+      const oidc = await this.#verifier();
       const nowMs = this.#deps.clock.wallMs();
       const result = await oidc.verify(password, credentials, nowMs);
       if (!("reason" in result)) return result;

@@ -2,7 +2,8 @@
 
 import { createLocalJWKSet, decodeJwt, errors, type JWTPayload, type JWTVerifyGetKey, jwtVerify } from "jose";
 import { claimValuesFor } from "../../../shared/auth/claim-grants.ts";
-import { hasGrantsOf, type RuleCredential } from "../../../shared/auth/oidc-in-force.ts";
+import type { RuleCredential } from "../../../shared/auth/oidc-in-force.ts";
+import { hasGrantsOf } from "../../../shared/auth/oidc-precedence.ts";
 import { type OidcRule, sessionMsOf } from "../../../shared/auth/oidc-rule.ts";
 import { recordedSubject } from "../../../shared/crdt/token-subjects.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";

@@ -9,6 +9,7 @@ import {
   oidcProblems,
   withPublicKeys,
 } from "../../../shared/auth/oidc-section.ts";
+import { oidcSizeProblems } from "../../../shared/auth/oidc-size.ts";
 import { DROPPED_NAMES } from "../../../shared/auth/removal.ts";
 import { type AppliedSection, distinctContents, SECTIONS, type SectionName } from "../../../shared/auth/sections.ts";
 import { ssoSectionIn } from "../../../shared/auth/sso-section.ts";
@@ -73,7 +74,7 @@ export class AccessSections {
   /** Durable when it resolves. @throws {RegistryError} */
   async setOidc(actor: string, { basedOn, file, force, dryRun, rules: written }: SetOidcJson): Promise<void> {
     const { metadata, accounts } = this.#deps;
-    const [problem] = oidcProblems(written);
+    const [problem] = [...oidcProblems(written), ...oidcSizeProblems(written)];
     if (problem !== undefined) {
       const message = `${problem.path.join(".")} ${problem.message}`;
       throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
@@ -85,7 +86,9 @@ export class AccessSections {
       if (force !== true) expectNothingDropped("oidc", droppedRules(this.list().oidc, rules));
       const { credentials, ruleNames } = accounts.directory.current;
       const inForce = credentials.flatMap(({ id, oidc }) => (oidc === undefined ? [] : { id, oidc }));
-      const ids = credentialIdsOf(rules, inForce, basedOn);
+      const members = basedOn === "" ? [...accounts.directory.providersByNode().values()] : [];
+      const ofNodes = members.map((providers) => Array.from(rulesIn(providers), ({ rule }) => rule));
+      const ids = credentialIdsOf(rules, inForce, basedOn, ofNodes);
       const sharedNames = this.#sharedNames(names);
       if (dryRun === true) return;
       await transaction.putDocument(SECTIONS, "oidc", { ...defined({ file }), content: rules, ids, sharedNames });

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { Parse } from "typebox/value";
 import { afterAll, expect, test } from "vitest";
 import { stringify } from "yaml";
+import { ACCESS_SECTIONS_API } from "../../../shared/api/access-sections.ts";
 import { ACCOUNTS_API } from "../../../shared/api/accounts.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { jsonOf } from "../../support/clients/registry-client.ts";
@@ -138,4 +139,92 @@ test("the file that drops the keys empties the sections, and neither the old key
     [200, 200],
     [401, 401],
   ]);
+});
+
+test("an earlier, stricter rule ends the sessions of a later one, and the plan and the apply say so", async () => {
+  const apiSession = await sessionOf("api");
+  const file = { name: "ci", oidc: [{ ...rule("api"), name: "held" }, rule("api")] };
+  const text = stringify(file, { aliasDuplicateObjects: false });
+  expect((await apply({ oidc: [rule("web"), rule("api")] })).out).not.toContain("sessions");
+  expect(await statusesOf(apiSession)).toEqual([200, 200]);
+
+  const outputs = [await meridian("access plan -", text), await apply(file)];
+
+  for (const { out, err } of outputs) expect(out + err).toContain("ends the sessions of: web, api");
+  expect(await statusesOf(apiSession)).toEqual([401, 401]);
+});
+
+const INFRA_IS_ADMIN = { to: "infra", allow: "admin", match: "**" };
+
+/** Applies the rules and one more grant as the pipeline `infra`, which is an administrator by its rule. */
+async function applyAsInfra(by: "token" | "session", rules: readonly object[], ...options: string[]) {
+  await apply({ oidc: [rule("infra")], grants: [INFRA_IS_ADMIN] });
+  const passwordFile = join(folder, "password");
+  await writeFile(passwordFile, by === "token" ? key.token({ repo: "infra", ref: "main" }) : await sessionOf("infra"));
+  const file = { name: "ci", oidc: rules, grants: [INFRA_IS_ADMIN, { to: "anonymous", allow: "pull", match: "pub" }] };
+  return await type(["access", "apply", "-", ...options], {
+    environment: { ...environment, MERIDIAN_USERNAME: "job", MERIDIAN_PASSWORD_FILE: passwordFile },
+    input: stringify(file, { aliasDuplicateObjects: false }),
+  });
+}
+
+const onRef = (ref: string) => ({ ...rule("infra"), claims: { repo: "infra", ref } });
+
+test.for<[string, "token" | "session", object[]]>([
+  ["a typo in its rule", "token", [onRef("mian")]],
+  ["an earlier rule that captures its token", "token", [{ ...rule("infra"), name: "jobs" }, rule("infra")]],
+  ["another key", "token", [{ ...rule("infra"), jwks: { keys: [newJobKey("1").jwk] } }]],
+  ["a claim that its session has not recorded", "session", [onRef("main")]],
+  ["an earlier rule that may capture its token", "session", [{ ...onRef("dev"), name: "jobs" }, rule("infra")]],
+])("a pipeline needs --force for %s, and nothing is applied", async ([, by, rules]) => {
+  const { exitCode, err } = await applyAsInfra(by, rules);
+
+  expect([exitCode, err]).toEqual([5, expect.stringContaining("ends your own login")]);
+  expect((await meridian("access export")).out).not.toMatch(/anonymous|jobs|ref:/);
+});
+
+test.for<[string, "token" | "session", object[], string[]]>([
+  ["a claim that its token has", "token", [onRef("main")], []],
+  ["an earlier rule that its token does not match", "token", [{ ...onRef("dev"), name: "jobs" }, rule("infra")], []],
+  ["a rule for another repository", "session", [rule("web"), rule("infra")], []],
+  ["a shorter session", "session", [{ ...rule("infra"), session: "10m" }], []],
+  ["a typo with --force", "token", [onRef("mian")], ["--force"]],
+])("a pipeline can apply %s", async ([, by, rules, options]) => {
+  const { exitCode, out, err } = await applyAsInfra(by, rules, ...options, "--format", "json");
+
+  expect(exitCode).toBe(0);
+  expect(out + err).not.toContain("eyJ");
+});
+
+test("the node itself refuses a change that locks its caller out", async () => {
+  await apply({ oidc: [rule("infra")], grants: [INFRA_IS_ADMIN] });
+  const { revision } = Parse(
+    ACCESS_SECTIONS_API.list.response,
+    jsonOf(await eu.admin.api("GET", "access/sections")),
+  ).oidc;
+
+  const reply = await eu
+    .as(basic("job", tokenOf("infra")))
+    .api("PUT", "access/sections/oidc", { basedOn: revision, rules: [] });
+
+  expect(reply.status).toBe(409);
+});
+
+test("a claim in a grant of the file is pointed to the grants of a rule", async () => {
+  const { err } = await apply({ grants: [{ to: "infra", allow: "pull", match: "ci/{repository}" }] });
+
+  expect(err).toContain("only the grants of an oidc rule can use a claim");
+  expect(err).not.toContain("ci/repository");
+});
+
+test.for([1400, 2000])("%i rules are refused with the limit, before anything is applied", async (count) => {
+  const rules = Array.from({ length: count }, (_, at) => ({
+    ...named("infra"),
+    claims: { repo: `acme/repository-${at}` },
+  }));
+
+  const { err } = await apply({ oidc: rules, grants: [{ to: "anonymous", allow: "pull", match: "large" }] });
+
+  expect(err).toMatch(/oidc is too large: .* at most 256KiB/);
+  expect((await meridian("access export")).out).not.toContain("large");
 });

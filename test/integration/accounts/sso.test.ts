@@ -1,8 +1,10 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { Parse } from "typebox/value";
 import { beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { ROUTES } from "../../../nodes/http/routes.ts";
 import { checkCode, newRequest } from "../../../nodes/http/sso/terminal-code.ts";
+import { ACCESS_SECTIONS_API } from "../../../shared/api/access-sections.ts";
 import type { SsoSection } from "../../../shared/auth/sso-section.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
 import { expectStatus, isRecord, jsonOf, type Reply } from "../../support/clients/registry-client.ts";
@@ -623,6 +625,24 @@ describe("a change of the settings, without a restart", () => {
     await applySso(node, section);
 
     expect([await statusOf(gina), await statusOf(hugo), await statusOf(docker)]).toEqual([200, 401, 401]);
+  });
+
+  test("that would lock its administrator out needs force", async () => {
+    await applySso(node, section);
+    const login = await finish(await begin("root"));
+    expect(await node.admin.access(`grant ${field(login, "name")} admin **`)).toBe(200);
+    const root = node.as(`Bearer ${field(login, "token")}`);
+    const put = async (settings: object | undefined, more = {}) => {
+      const { sso } = Parse(ACCESS_SECTIONS_API.list.response, jsonOf(await root.api("GET", "access/sections")));
+      return await root.api("PUT", "access/sections/sso", { basedOn: sso.revision, settings, ...more });
+    };
+
+    for (const change of [{ require: { email: "g*" } }, { issuer: "https://id.test" }, { clientId: "other" }]) {
+      expect(expectStatus(await put({ ...section, ...change }), 409).body.toString()).toContain("your own login");
+    }
+    expectStatus(await put(undefined), 409);
+    expect(jsonOf(await put(undefined, { force: true, dryRun: true }))).toMatchObject({ endsOwnLogin: true });
+    expectStatus(await put({ ...section, require: { email: "r*@example.com" } }), 200);
   });
 
   test("of the client's secret holds for the next login, and the secret cannot be removed", async () => {

@@ -11,6 +11,7 @@ import { isSectionChange } from "../../../../shared/access-file/sections.ts";
 import { ACCESS_FILES_API, joinRecord } from "../../../../shared/api/access-files.ts";
 import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
 import { grantWarnings } from "../../../../shared/auth/grant-warnings.ts";
+import { isJwt } from "../../../../shared/auth/jwt.ts";
 import { SECTION_NAMES } from "../../../../shared/auth/sections.ts";
 import { defined } from "../../../../shared/defined.ts";
 import { pluralize, safeText } from "../../../../shared/format.ts";
@@ -27,7 +28,7 @@ import {
   readAccessFile,
   robotsOf,
 } from "../../access/access-file.ts";
-import { exportedSections, locksOut, ruleProblems, sectionsIn, withRules } from "../../access/access-sections.ts";
+import { exportedSections, ruleProblems, sectionsIn, withRules } from "../../access/access-sections.ts";
 import { type AccessState, readAccessState } from "../../access/access-state.ts";
 import { accessProblems, keepsCaller, outdatedGrants, unknownGroups } from "../../access/check-access.ts";
 import { leftBehind, robotProblems, withDeclaredRobots } from "../../access/check-robots.ts";
@@ -37,6 +38,7 @@ import { type PlanReport, planText, reportOf } from "../../access/plan-report.ts
 import { sendSteps } from "../../access/send-steps.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
+import { ownLoginFor } from "../../remote/connect.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -92,7 +94,7 @@ function withFileOptions(command: CliCommand): CliCommand {
     .option("--prune", PRUNE_HELP)
     .option(
       "--force",
-      "apply oidc or sso although it drops some of the nodes' own keys, or another file has applied it",
+      "apply oidc or sso although it may lock you out, drops some of the nodes' own keys, or another file has applied it",
     )
     .option("--replaces <old>", "the file's former name: also revoke what only that one listed")
     .addOption(
@@ -109,16 +111,9 @@ async function applyFile(file: string, options: Options, session: Session): Prom
     const what = `${safeText(caller.name)} is not a cluster administrator; nothing was changed`;
     throw new CliError({ exitCode: EXIT.denied, what, hint: "meridian access plan needs only view on **" });
   }
-  const { value, text, steps } = await planFile(api, file, options, session);
-  if (value.needsForce !== undefined && options.force !== true) {
-    const what = ["this needs --force; nothing was changed", ...value.needsForce.map((one) => `it ${safeText(one)}`)];
-    const hint = "meridian config migrate prints the nodes' keys as sections; --replaces OLD continues a renamed file";
-    throw new CliError({ exitCode: EXIT.conflict, what: what.join("\n"), hint });
-  }
-  // A section that the cluster refuses must not leave the file half applied.
-  for (const change of value.changes.filter(isSectionChange)) {
-    await sendChange(api, { ...change, dryRun: true }, session.signal);
-  }
+  const { value, text, steps: planned } = await planFile(api, file, options, session);
+  const steps = await withOwnToken(planned, api.host, session);
+  await expectSectionsApplicable(api, { value, steps }, options, session);
   const count = pluralize(value.changes.length, "change");
   const isConfirmed = options.yes === true || value.changes.length === 0;
   const showsPlan = options.quiet !== true || willAsk(session, isConfirmed);
@@ -135,6 +130,41 @@ async function applyFile(file: string, options: Options, session: Session): Prom
     text: `${count} applied\n`,
   });
   for (const warning of unconfirmedWarnings(unconfirmed)) warn(session, warning);
+}
+
+/** The node sees only a bearer token, which has no claims. The printed plan must not have the OIDC token. */
+async function withOwnToken(
+  steps: readonly AccessStep[],
+  host: string,
+  session: Session,
+): Promise<readonly AccessStep[]> {
+  if (!steps.some(({ action }) => action === "set-oidc")) return steps;
+  const { secret: token = "" } = (await ownLoginFor(host, "", session)) ?? {};
+  return steps.map((step) => (step.action === "set-oidc" && isJwt(token) ? { ...step, token } : step));
+}
+
+/** Asks the node first, because a section that it refuses must not leave the file half applied. @throws {CliError} */
+async function expectSectionsApplicable(
+  api: ManagementClient,
+  { value: { needsForce = [] }, steps }: Pick<Plan, "value" | "steps">,
+  { force }: Options,
+  session: Session,
+): Promise<void> {
+  let endsOwnLogin = false;
+  // With `force`, the node reports what needs it, so that the user sees all reasons at once.
+  for (const change of steps.filter(isSectionChange)) {
+    const outcome = await sendChange(api, { ...change, dryRun: true, force: true }, session.signal);
+    endsOwnLogin ||= outcome?.endsOwnLogin === true;
+  }
+  const lockout = "ends your own login, and you may be unable to log in again";
+  if (force === true && endsOwnLogin) warn(session, `this ${lockout}`);
+  const reasons = [...needsForce, ...(endsOwnLogin ? [lockout] : [])];
+  if (force === true || reasons.length === 0) return;
+  const what = ["this needs --force; nothing was changed", ...reasons.map((one) => `it ${safeText(one)}`)];
+  const hint = endsOwnLogin
+    ? "check that the file still admits you, or apply it as an administrator who stays"
+    : "meridian config migrate prints the nodes' keys as sections; --replaces OLD continues a renamed file";
+  throw new CliError({ exitCode: EXIT.conflict, what: what.join("\n"), hint });
 }
 
 async function planFile(api: ManagementClient, path: string, options: Options, session: Session): Promise<Plan> {
@@ -198,12 +228,6 @@ type Planned = {
 
 /** @throws {CliError} if the plan takes away what the caller hardly meant to. */
 function expectIntended(source: string, { file, name, isPruning, plan, state }: Planned): void {
-  if (state.caller.admin && plan.sections.changes.some((change) => locksOut(change, state))) {
-    throw refusal(
-      `${source} would end your own way to log in, ${safeText(state.caller.name)}, and you may be the last administrator`,
-      "apply the file as an administrator who stays",
-    );
-  }
   if (state.caller.admin && plan.changes.some(isRemoval) && !keepsCaller(accessFileOf(plan.result), state)) {
     throw refusal(
       `${source} would take admin on ** from you, ${safeText(state.caller.name)}, and you may be the last administrator`,

@@ -62,7 +62,14 @@ test("of concurrent versions of a rule, the shorter session and the common grant
 
   expect(after?.oidc).toMatchObject({ session: "600s", grants: strict.grants });
   expect(after?.id).not.toBe(before?.id);
-  expect(inForce([[wide], [FORK, wide]]).credentials[0]?.id).toBe(before?.id);
+  expect(inForce([[wide], [wide, FORK]]).credentials[0]?.id).toBe(before?.id);
+});
+
+test("of concurrent versions, one with an earlier, stricter rule ends the sessions, whichever is the latest", () => {
+  const idIn = (...contents: OidcSectionRule[][]) => inForce(contents).credentials.at(-1)?.id;
+
+  expect([idIn([API], [FORK, API]), idIn([FORK, API], [API])]).not.toContain(idIn([API]));
+  expect(idIn([FORK, API], [FORK, MAIN, API])).toBe(idIn([API]));
 });
 
 test.for([
@@ -102,4 +109,49 @@ test("a rule keeps its sessions if it is only written otherwise or gains grants"
   expect(keeps(MAIN, { ...MAIN, claims: { ref: "main", repo: "api" }, session: "60m" })).toBe(true);
   expect([keeps(MAIN, granted), keeps(granted, MAIN)]).toEqual([true, false]);
   expect([keeps(API, MAIN), keeps(MAIN, { ...MAIN, session: "5m" })]).toEqual([false, false]);
+});
+
+const ORG: OidcSectionRule = { ...rule("org", { repo: "acme/*" }), grants: [{ allow: ["pull", "push"], match: "a" }] };
+const WEB: OidcSectionRule = { ...ORG, claims: { repo: "acme/web" } };
+const STRICT: OidcSectionRule = { ...WEB, grants: [{ allow: ["pull"], match: "a" }] };
+const strictFor = (repo: string): OidcSectionRule => ({ ...STRICT, claims: { repo } });
+const { jwks: _jwks, ...DISCOVERED } = STRICT;
+
+test.for<[string, boolean, OidcSectionRule[], OidcSectionRule[]]>([
+  ["a new earlier rule has fewer grants", false, [ORG], [STRICT, ORG]],
+  ["a new earlier rule has another name", false, [ORG], [{ ...WEB, name: "other" }, ORG]],
+  ["a new earlier rule has a shorter session", false, [ORG], [{ ...WEB, session: "0s" }, ORG]],
+  ["a new earlier rule names another claim", false, [ORG], [FORK, ORG]],
+  ["a new earlier rule has an overlapping pattern", false, [ORG], [strictFor("*/web"), ORG]],
+  ["a new earlier rule may discover the same key", false, [ORG], [DISCOVERED, ORG]],
+  ["a stricter rule moves before it", false, [ORG, STRICT], [STRICT, ORG]],
+  ["an earlier rule is widened", false, [STRICT, ORG], [strictFor("acme/w*"), ORG]],
+  ["an earlier rule that gave as much is tightened", false, [WEB, ORG], [STRICT, ORG]],
+  ["a new earlier rule gives as much", true, [ORG], [{ ...WEB, session: "2h" }, ORG]],
+  ["a new earlier rule has another issuer", true, [ORG], [{ ...STRICT, issuer: "https://other.test" }, ORG]],
+  ["a new earlier rule has another audience", true, [ORG], [{ ...STRICT, audience: "other" }, ORG]],
+  ["a new earlier rule has another key", true, [ORG], [{ ...STRICT, jwks: { keys: [newJobKey("1").jwk] } }, ORG]],
+  ["new earlier rules are for other owners", true, [ORG], [strictFor("ops/web"), strictFor("acme-*"), ORG]],
+  ["a stricter rule is appended", true, [ORG], [ORG, STRICT]],
+  ["an earlier rule stays", true, [STRICT, ORG], [STRICT, ORG]],
+  ["an earlier rule is narrowed", true, [strictFor("acme/w*"), ORG], [STRICT, ORG]],
+])("when %s, a rule keeps its sessions: %s", ([, isKept, before, after]) => {
+  const { credentials } = inForce([before]);
+  const id = inForce([[ORG]]).credentials[0]?.id ?? "";
+
+  expect(
+    Object.values(credentialIdsOf(after, credentials, "2"))
+      .flat()
+      .includes(id),
+  ).toBe(isKept);
+});
+
+test("a move from the nodes keeps a rule's sessions only if each node that has it had the stricter rule before it", () => {
+  const { credentials } = inForce([[STRICT, ORG]]);
+  const rules = credentials.map(({ oidc }) => oidc);
+  const idWith = (other: typeof rules) =>
+    Object.values(credentialIdsOf([STRICT, ORG], credentials, "", [rules, other]))[1];
+
+  expect([idWith(rules), idWith([])]).toEqual([[credentials[1]?.id], [credentials[1]?.id]]);
+  expect(idWith(rules.slice(1))).not.toContain(credentials[1]?.id);
 });
