@@ -26,6 +26,8 @@ const LEAVE_TIMEOUT_MS = 60_000;
 const CHECK_TIMEOUT_MS = 5_000;
 const HANDSHAKE_TIMEOUT_MS = 5_000;
 const MEMBER_LIST_TIMEOUT_MS = 5_000;
+const REJOIN_ATTEMPTS_MAX = 30;
+const REJOIN_RETRY_MS = 1_000;
 const MEMBERS_ASKED_AT_ONCE = 16;
 
 type DeparturesDeps = LeaveClusterDeps &
@@ -139,10 +141,12 @@ export class Departures {
   }
 
   async #forward(
-    { node, address, status }: ClusterMember,
+    member: ClusterMember,
     departure: Departure,
     signal: AbortSignal,
+    attempts = 1,
   ): Promise<DepartureRefusal | undefined> {
+    const { node, address } = member;
     const { action } = departure;
     const { peers, ownInfo, directory, config, timers, membership } = this.#deps;
     const peer = directory.peer(node);
@@ -164,7 +168,11 @@ export class Departures {
     });
     if (failure === undefined) return answer;
     signal.throwIfAborted();
-    return refusalForFailure({ node, status }, action, failure);
+    // On an empty disk, the node refuses every call until it has joined the trust domain, which it may only now do.
+    const isJoining = action === "rejoin" && failure.reason === "refused" && failure.error.code === "UNAVAILABLE";
+    if (!isJoining || attempts === REJOIN_ATTEMPTS_MAX) return refusalForFailure(member, action, failure);
+    await timers.sleep(REJOIN_RETRY_MS, signal);
+    return await this.#forward(member, departure, signal, attempts + 1);
   }
 }
 

@@ -242,6 +242,20 @@ test.each([config, AUTH, {}])("a name that has left gets no key until it is admi
   expect([statusOfAp(), read(ap)]).toEqual(["alive", "value"]);
 });
 
+test("a name that has left is admitted before any member has heard from its new, empty disk", async () => {
+  const { cluster, eu, ap } = await startThree();
+  await leave(eu, ap);
+  const heal = cluster.isolate(ap);
+  await ap.restartOn(new SimKv());
+  await cluster.world.runFor(3_000);
+  new SimTimers(cluster.world).after(1_000, heal);
+
+  await eu.run(async ({ changeMember }) => await changeMember.run(ap.name, "admit", SIGNAL, "admin"));
+
+  await cluster.world.runFor(10_000);
+  expect(eu.node.operations.changeMember.find(ap.name).status).toBe("alive");
+});
+
 test("a node leaves only when another has stored its keys, and says if it cannot erase them", async () => {
   const cluster = SimCluster.unstarted(["eu-1", "us-1"]);
   const failing = new Set<string>();
