@@ -1,8 +1,8 @@
 import { ACCESS_SECTIONS_API, type SectionOutcomeJson } from "../../../../shared/api/access-sections.ts";
 import { conflict } from "../../../registry/accounts/refusals.ts";
-import { keepsOidcLogin, keepsSsoLogin } from "../../auth/own-login.ts";
 import type { Route } from "../../request/call.ts";
 import { apiRoute, writeApiRoute } from "../api-route.ts";
+import { keepsOidcLogin, keepsSsoLogin } from "./own-login.ts";
 
 export const ACCESS_SECTION_ROUTES: readonly Route[] = [
   apiRoute(ACCESS_SECTIONS_API.list, {

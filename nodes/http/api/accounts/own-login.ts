@@ -1,12 +1,12 @@
 /** Decides whether the caller could still log in, as the same account, under another `oidc` or `sso` section. */
-import type { SetOidcJson } from "../../../shared/api/access-sections.ts";
-import { rulesByKey } from "../../../shared/auth/oidc-in-force.ts";
-import { admitsAgain } from "../../../shared/auth/oidc-precedence.ts";
-import { admissionBy } from "../../../shared/auth/person-admission.ts";
-import type { SsoSection } from "../../../shared/auth/sso-section.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Credential } from "../../cluster/accounts/account-directory.ts";
-import type { Call, HandlerDeps } from "../request/call.ts";
+import type { SetOidcJson } from "../../../../shared/api/access-sections.ts";
+import { rulesByKey } from "../../../../shared/auth/oidc-in-force.ts";
+import { admitsAgain } from "../../../../shared/auth/oidc-precedence.ts";
+import { admissionBy } from "../../../../shared/auth/person-admission.ts";
+import type { SsoSection } from "../../../../shared/auth/sso-section.ts";
+import { RegistryError } from "../../../../shared/oci/errors.ts";
+import type { Credential } from "../../../cluster/accounts/account-directory.ts";
+import type { Call, HandlerDeps } from "../../request/call.ts";
 
 /** The OIDC token decides if the caller has sent it. Otherwise, as for a session, the rules alone must show it. */
 export async function keepsOidcLogin(
