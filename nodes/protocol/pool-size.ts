@@ -5,8 +5,8 @@
  * them help: the pool changes its size, and goes back unless the throughput justifies the change. Doubling would take
  * longer than most pulls, so on a link with a large bandwidth-delay product a trial goes to the maximum at once.
  *
- * Small layers end in TCP's slow start, before any trial. So the pool also grows to one connection for each layer that a
- * client waits for, as a client of the holder itself would open them.
+ * Small layers end in TCP's slow start, before any trial. So the pool also grows with the layers that clients wait for.
+ * Each gets at least the one connection that a client of the holder itself would open.
  */
 import { backoffMs } from "../../shared/backoff.ts";
 import { upperMedianOf } from "../../shared/collections/median.ts";
@@ -28,7 +28,7 @@ const COLLAPSE_FACTOR = 12;
 /** Thresholds of a "long fat" link: one with a large bandwidth-delay product. */
 const LONG_FAT = { bytesPerMs: 2_000, bytesPerRoundTrip: 256 * 1024 };
 /** What a new connection sends in its first round trip (RFC 6928). */
-const INITIAL_WINDOW_BYTES = 14_600;
+export const INITIAL_WINDOW_BYTES = 14_600;
 const TRIAL_BACKOFF = { firstMs: 15_000, maxMs: 300_000 };
 
 /** Throughput over about two round trips during which the pool was saturated. */
@@ -75,8 +75,9 @@ export class PoolSize {
   }
 
   /** Grows only as far as the link has been seen to carry the first bursts, or the handshakes would congest it. */
-  onLayersWaiting(layers: number, roundTripMs: number): void {
-    const size = Math.min(layers, this.#max, Math.floor((this.#peakBytesPerMs * roundTripMs) / INITIAL_WINDOW_BYTES));
+  onClientsWaiting(connectionsWanted: number, roundTripMs: number): void {
+    const burstsCarried = Math.floor((this.#peakBytesPerMs * roundTripMs) / INITIAL_WINDOW_BYTES);
+    const size = Math.min(connectionsWanted, this.#max, burstsCarried);
     if (size <= this.#size) return;
     this.#trial = undefined;
     this.#resize(size);

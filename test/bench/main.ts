@@ -88,7 +88,7 @@ import { judgeBandwidth } from "./wan/bandwidth.ts";
 import { judgeColdRange } from "./wan/cold-range.ts";
 import { measureDetour } from "./wan/detour.ts";
 import { COPIES, measureEagerCopy } from "./wan/eager-copy.ts";
-import { measureFirstPull, PULLS, SMALL_LAYERS } from "./wan/first-pull.ts";
+import { measureFirstPull, PULLS, SMALL_PULLS } from "./wan/first-pull.ts";
 import { measureLargeLayer } from "./wan/large-layer.ts";
 import { measureLayeredImage } from "./wan/layered-image.ts";
 import { cellsWithoutPanel, pullChartOf, savePanel } from "./wan/pull-chart.ts";
@@ -110,7 +110,7 @@ const MIB = 1024 * 1024;
 const WAN_CELLS = {
   ...Object.fromEntries(PULLS.map((pull) => [pull.cell, async () => await measureFirstPull(pull)])),
   ...Object.fromEntries(COPIES.map((copy) => [copy.cell, async () => await measureEagerCopy(copy)])),
-  [SMALL_LAYERS.cell]: async () => await measureFirstPull(SMALL_LAYERS),
+  ...Object.fromEntries(SMALL_PULLS.map((pull) => [pull.cell, async () => await measureFirstPull(pull)])),
   ...Object.fromEntries(TUNNEL_PULLS.map((pull) => [pull.cell, async () => await measureTunnel(pull)])),
   "wan-real": measureRealPulls,
   "wan-detour": measureDetour,

@@ -8,13 +8,18 @@ import { GIVE_UP_MS } from "./store-watch.ts";
 const CURL = `curl --fail --fail-early --no-progress-meter --noproxy * --max-time ${GIVE_UP_MS / 1000}`.split(" ");
 const AT_ONCE = ["--parallel", "--parallel-immediate", "--write-out", "%{size_download} "];
 
-/** Reads the manifest, then all blobs at once, each on a new connection. Returns the ms. */
-export async function pullWithCurl(site: Site, registry: string, image: Image): Promise<number> {
+/** Reads the manifest, then the blobs over `connections` new connections, by default one for each. Returns the ms. */
+export async function pullWithCurl(
+  site: Site,
+  registry: string,
+  image: Image,
+  connections = blobsOf(image).length,
+): Promise<number> {
   const repository = `http://${registry}/v2/${image.repository}`;
   const blobs = blobsOf(image).flatMap(({ digest }) => ["--output", "/dev/null", `${repository}/blobs/${digest}`]);
   const elapsedMs = startClock();
   await runAt(site, [...CURL, "--header", `Accept: ${OCI_IMAGE_MANIFEST}`, `${repository}/manifests/${image.tag}`]);
-  const sizes = await runAt(site, [...CURL, ...AT_ONCE, ...blobs]);
+  const sizes = await runAt(site, [...CURL, ...AT_ONCE, "--parallel-max", String(connections), ...blobs]);
   const tookMs = elapsedMs();
 
   const bytes = sizes.split(" ").reduce((sum, size) => sum + Number(size), 0);

@@ -84,6 +84,30 @@ describe("a pull in a lazy region", () => {
     expect(tookMs).toBeLessThan(3.5 * ROUND_TRIP_MS);
   });
 
+  test("of twelve layers of 256 KiB, one after another, keeps the link busy, and each crosses it once", async () => {
+    const { cluster, push, get, pull } = await start();
+    const layers = Array.from({ length: 12 }, (_, at) => layer(`small ${at}`, MIB / 4));
+    await get(await push(layers));
+
+    let tookMs = 0;
+    for (const blob of layers) tookMs += await pull(blob);
+
+    expect(tookMs).toBeLessThan(8 * ROUND_TRIP_MS);
+    expect(cluster.wanBytes("eu", "us") / (3 * MIB)).toBeCloseTo(1, 2);
+  });
+
+  // One of the two is the layer's gateway, and the other reads through it.
+  test.each(["us-1", "us-2"])("at %s keeps to the bandwidth limit for a small layer too", async (name) => {
+    const { cluster, push } = await start(LIMITED, ["us-2"]);
+    const reference = parseReference(await push([a, layer("small", 4 * MIB)]));
+    await cluster.at(name).run(async ({ pullManifest }) => await pullManifest.run(REPO, reference, {}));
+    await cluster.at(name).pull(REPO, a.bytes);
+
+    await cluster.world.runFor(2_000);
+
+    expect(cluster.wanBytes("eu", "us") / MIB).toBeCloseTo(2, 0);
+  });
+
   test.each([
     ["asks a peer once for all blobs", 1_000, [4]],
     ["asks again when the answers are old", HOLDERS_TTL_MS + 1, [4, 1, 1, 1]],

@@ -5,7 +5,9 @@ import type { LineQuality } from "../../../cluster-sim/network/sim-line.ts";
 import { Prng } from "../../../cluster-sim/prng.ts";
 import { PROBE_BYTES } from "../../../nodes/cluster/membership/download-monitor.ts";
 import type { ReadOptions } from "../../../nodes/ports/peers.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { sampleSeeds } from "../../support/runner/effort.ts";
 import { bytesOf } from "../../support/simulated/pulling-node.ts";
@@ -155,6 +157,30 @@ describe("a layer from another region", () => {
       await eu.run(async () => await eu.node.peerService(last.node.self).have({ digests: [digestOf(MEDIUM)] }, SIGNAL)),
     ).toEqual([]);
   });
+});
+
+test("a dozen small layers, six at a time, are spread over the connections", async () => {
+  // At 100 ms and 0.3 % loss, TCP carries about this much on one connection.
+  const lossy = { ...LONG, connectionBytesPerSecond: MIB / 3 };
+  const { cluster, eu, last } = await start(["eu-1", "us-1"], LAZY, lossy);
+  const layers = Array.from({ length: 12 }, (_, index) => bytesOf(MIB, `small ${index}`));
+  const manifest = parseReference(await eu.push("app", ...layers));
+  await eu.push("other", MEDIUM);
+  await last.pull("other", MEDIUM);
+  const seen = watch(cluster, eu);
+
+  const tookMs = await last.run(async ({ pullManifest }) => {
+    const startedMs = cluster.world.nowMs;
+    await pullManifest.run(parseRepositoryName("app"), manifest, {});
+    await forEachConcurrently(layers, 6, async (layer) => {
+      await last.pulling("app", layer);
+    });
+    return cluster.world.nowMs - startedMs;
+  });
+
+  // The client's own six connections to the holder would need 6 s.
+  expect(tookMs).toBeLessThan(4_000);
+  expect(seen.bytes / (12 * MIB)).toBeLessThan(1.05);
 });
 
 test("the only holder's layer arrives although the link has become thin since the pool grew", async () => {

@@ -20,6 +20,8 @@ const BROKEN = new Error("the connection broke");
 const CHUNK_DELAYS_MS = { slow: 1_000, retransmitting: 9_000, silent: 1e7 };
 const LONG = { bytesPerSecond: 32 * MIB, connectionBytesPerSecond: 2 * MIB };
 
+type Layers = { readonly length: number; readonly size: number; readonly isBackground?: boolean };
+
 function bytesAt(offset: number, length: number): Buffer {
   return PATTERN.subarray(offset % PERIOD, (offset % PERIOD) + length);
 }
@@ -111,15 +113,17 @@ describe("the pool", () => {
   });
 
   test.each([
-    ["a connection for each layer that a client waits for", 8 * MIB, false, 10],
-    ["only as many connections as a thin link can start", MIB, false, 7],
-    ["no more connections for background copies", 8 * MIB, true, 2],
-  ])("takes %s", async (_, bytesPerSecond, isBackground, connections) => {
+    ["a connection for each layer that a client waits for", 8 * MIB, { length: 10, size: MIB / 8 }, 10],
+    ["several connections for a layer that ends before a trial", 8 * MIB, { length: 1, size: MIB }, 8],
+    ["no more connections for a layer that lasts for a trial", 8 * MIB, { length: 1, size: 5 * MIB }, 2],
+    ["only as many connections as a thin link can start", MIB, { length: 10, size: MIB / 4 }, 7],
+    ["no more connections for background copies", 8 * MIB, { length: 10, size: MIB / 4, isBackground: true }, 2],
+  ])("takes %s", async (_, bytesPerSecond, { length, size, isBackground }: Layers, connections) => {
     const { world, pool, read } = link({ bytesPerSecond });
     await world.run(read(10 * bytesPerSecond));
     expect(pool.usable()).toHaveLength(2);
 
-    const reading = Promise.all(Array.from({ length: 10 }, async () => await read(MIB / 4, isBackground)));
+    const reading = Promise.all(Array.from({ length }, async () => await read(size, isBackground)));
 
     expect(pool.usable()).toHaveLength(connections);
     await world.run(reading);
@@ -159,6 +163,15 @@ describe("a read", () => {
     world.after(700, () => void faults.set(0, fault));
 
     expect(await world.run(read(32 * MIB))).toBeLessThan(limitMs);
+  });
+
+  test.each([0, 1])("that is short leaves little to connection %i, which turns out slow", async (slow) => {
+    const { world, faults, read } = link();
+    await world.run(read(16 * MIB));
+    await world.runFor(2_000);
+    faults.set(slow, "slow");
+
+    expect(await world.run(read(MIB))).toBeLessThan(1_500);
   });
 
   test("leaves a silent connection even if it is too short to have a slow piece repeated", async () => {

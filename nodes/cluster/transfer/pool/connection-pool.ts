@@ -42,6 +42,8 @@ export type PoolUser = {
   /** Whether it counts in the rate estimate. False if a bandwidth limit, upload or other transfer throttles it. */
   readonly isMeasured: boolean;
   readonly isBackground: boolean;
+  /** The connections that it should get without a trial, if a client waits for it. */
+  readonly connectionsWanted: number;
   /** Whether it would benefit from another connection at the given pool throughput. */
   readonly wantsMoreThan: (bytesPerSecond: number) => boolean;
 };
@@ -118,8 +120,13 @@ export class ConnectionPool {
   /** Returns a connection for a request that cannot wait for spare capacity. */
   leastLoaded(): PooledConnection {
     const loadOf = (connection: PooledConnection): number =>
-      connection.pendingBytes(true) + (this.#isOpen(connection) ? 0 : PENDING_BYTES_MIN);
+      connection.pendingBytes(true) + this.handshakeBytes(connection);
     return this.usable().reduce((best, other) => (loadOf(other) < loadOf(best) ? other : best));
+  }
+
+  /** Returns the backlog that would delay a request as much as opening the connection does. */
+  handshakeBytes(connection: PooledConnection): number {
+    return this.#isOpen(connection) ? 0 : PENDING_BYTES_MIN;
   }
 
   enter(user: PoolUser): Disposable {
@@ -139,6 +146,7 @@ export class ConnectionPool {
         return isLimited !== true && (storedBytes?.() ?? 0) >= MEASURED_BYTES_MIN;
       },
       isBackground,
+      connectionsWanted: 1,
       wantsMoreThan: () => this.#users.size > this.#size.current,
     });
     for (let hasBegun = false; ;) {
@@ -227,8 +235,9 @@ export class ConnectionPool {
   }
 
   #growForClients(): void {
-    const layers = [...this.#users].filter(({ isBackground }) => !isBackground).length;
-    this.#size.onLayersWaiting(layers, this.#roundTripMs);
+    const clients = [...this.#users].filter(({ isBackground }) => !isBackground);
+    const wanted = clients.reduce((sum, { connectionsWanted }) => sum + connectionsWanted, 0);
+    this.#size.onClientsWaiting(wanted, this.#roundTripMs);
   }
 
   #isMeasured(): boolean {

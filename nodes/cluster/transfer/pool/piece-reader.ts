@@ -15,20 +15,20 @@ import type { Ports } from "../../../ports/ports.ts";
 import { CONNECTIONS_MIN } from "../../../protocol/pool-size.ts";
 import { Alarm } from "../../runtime/alarm.ts";
 import { Tasks } from "../../runtime/tasks.ts";
-import { type ConnectionPool, PENDING_BYTES_MIN } from "./connection-pool.ts";
-import { findFasterConnection, isStalled, wouldFinishLast } from "./lagging-pieces.ts";
+import type { ConnectionPool } from "./connection-pool.ts";
+import { findFasterConnection, isStalled } from "./lagging-pieces.ts";
+import { PENDING_PERIODS, PIECE_BYTES, planNextPiece } from "./next-piece.ts";
 import { type Piece, PieceWindow } from "./piece-window.ts";
 import type { Load, PooledConnection } from "./pooled-connection.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
 
-/** Less than this is read in one stream. */
+/** Less than this is copied in one stream, unless a client waits for it. */
 export const SPLIT_BYTES_MIN = MIB;
 export const FIRST_PIECE_BYTES_MIN = 128 * KIB;
-const PIECE_BYTES = { min: 256 * KIB, max: 4 * MIB };
-/** Bytes are requested this many *periods* (request latencies) ahead, enough for TCP slow start to double its rate. */
-const PENDING_PERIODS = 2.5;
+/** A read up to `bytesMax` ends before a trial could grow the pool, so it asks for its connections at once. */
+export const SHORT_READ = { bytesMax: 4 * MIB, bytesPerConnection: 128 * KIB };
 /** Buffer limits. `partial` caps any one read, and all background reads together, to leave room for clients. */
 export const WINDOW_BYTES = { total: 80 * MIB, partial: 56 * MIB, clientPaced: 4 * MIB };
 /** The minimum for each read, regardless of the buffer limits, to prevent starvation. */
@@ -37,8 +37,10 @@ const BACKGROUND_TRICKLE = { pieceBytes: 40 * KIB, everyMs: 1_000 };
 /** The fraction of all bytes that may be requested again for being slow, since those may cross the link twice. */
 const REISSUE_FRACTION = 0.04;
 const AT_LIMIT_FRACTION = 0.85;
-/** A request counts as slow only after this long, since it may be waiting for a handshake and for slow start. */
+/** A request counts as slow only after this many *periods* (request latencies), for a handshake and slow start. */
 const SLOW_AFTER_PERIODS = 6;
+/** On a thin link it must also have taken this many times as long as the earlier requests should have. */
+const SLOW_AFTER_QUEUES = 1.5;
 /** How long a promoted read waits for its in-flight background requests before it reissues them. */
 const PROMOTION_GRACE_PERIODS = 2 * PENDING_PERIODS;
 
@@ -89,6 +91,8 @@ type PieceRequest = Load & {
   readonly piece: Piece;
   readonly connection: PooledConnection;
   readonly sentMs: number;
+  /** How long the link needed for the earlier requests when this one was sent. */
+  readonly queueMs: number;
   readonly cancellation: AbortController;
 };
 
@@ -139,6 +143,10 @@ export class PieceReader {
       },
       get isBackground() {
         return read.isBackground;
+      },
+      get connectionsWanted() {
+        const bytes = window.end - start;
+        return bytes > SHORT_READ.bytesMax ? 1 : Math.ceil(bytes / SHORT_READ.bytesPerConnection);
       },
       wantsMoreThan: (bytesPerSecond) => {
         const limit = limitOf(read);
@@ -217,27 +225,23 @@ export class PieceReader {
     if (this.#reads.size === 0) this.#reissueBudget = 0;
   }
 
-  /** Fills each connection with requests for `reads`, which must all have the same priority. */
+  /** Fills the connections with requests for `reads`, which must all have the same priority. */
   #fill(reads: readonly Read[], nowMs: number): void {
     const [first] = reads;
     if (first === undefined) return;
     const { isBackground } = first;
     const parallel = reads.filter(({ isSerial }) => isSerial?.() !== true);
-    for (const connection of this.pool.usable()) {
-      const recentBytes = Math.round(connection.recentBytes(nowMs, this.pool.latencyMs));
-      const pieceBytes = Math.min(Math.max(recentBytes, PIECE_BYTES.min), PIECE_BYTES.max);
-      // A connection may turn out slow, and gets more only as it delivers, unless the others have yet to be opened.
-      const pendingBytesMin = connection.number === 0 && !this.pool.isWarm ? PENDING_BYTES_MIN : PIECE_BYTES.min;
-      while (connection.pendingBytes(isBackground) < Math.max(pendingBytesMin, PENDING_PERIODS * recentBytes)) {
-        if (this.#isAtLimit(first)) return this.#keepAlive(reads, PIECE_BYTES.min);
-        const [read] = parallel
-          .filter((one) => one.window.unrequestedBytes > 0 && this.#freeWindowBytes(one) >= PIECE_BYTES.min)
-          .toSorted((left, right) => left.window.reservedBytes - right.window.reservedBytes);
-        if (read === undefined) return this.#keepAlive(reads, GUARANTEED.pieceBytes);
-        const unrequestedBytes = reads.reduce((sum, { window }) => sum + window.unrequestedBytes, 0);
-        if (wouldFinishLast(this.pool, connection, { pieceBytes, unrequestedBytes, isBackground }, nowMs)) break;
-        this.#request(read, read.window.nextPiece(Math.min(pieceBytes, this.#freeWindowBytes(read))), connection);
-      }
+    for (;;) {
+      const [read] = parallel
+        .filter((one) => one.window.unrequestedBytes > 0 && this.#freeWindowBytes(one) >= PIECE_BYTES.min)
+        .toSorted((left, right) => left.window.reservedBytes - right.window.reservedBytes);
+      if (read === undefined) break;
+      const unrequestedBytes = reads.reduce((sum, { window }) => sum + window.unrequestedBytes, 0);
+      const next = planNextPiece(this.pool, { unrequestedBytes, isBackground }, nowMs);
+      if (next === undefined) break;
+      if (this.#isAtLimit(first)) return this.#keepAlive(reads, PIECE_BYTES.min);
+      const piece = read.window.nextPiece(Math.min(next.pieceBytes, this.#freeWindowBytes(read)));
+      this.#request(read, piece, next.connection);
     }
     this.#keepAlive(reads, GUARANTEED.pieceBytes);
   }
@@ -276,8 +280,9 @@ export class PieceReader {
 
   #request(read: Read, piece: Piece, connection: PooledConnection): void {
     const sentMs = this.#clock.monotonicMs();
+    const { queueMs } = this.pool;
     const load = { pendingBytes: piece.end - piece.offset, isBackground: read.isBackground };
-    const request = { ...load, read, piece, connection, sentMs, cancellation: new AbortController() };
+    const request = { ...load, read, piece, connection, sentMs, queueMs, cancellation: new AbortController() };
     read.requestedMs = sentMs;
     read.requests.add(request);
     this.#tasks.begin(async () => await this.#receive(request));
@@ -349,7 +354,7 @@ export class PieceReader {
       connection.suspend(nowMs);
       return pool.leastLoaded();
     }
-    if (read.isBackground) return undefined;
+    if (read.isBackground || nowMs - sentMs < SLOW_AFTER_QUEUES * request.queueMs) return undefined;
     const bytes = piece.end - piece.offset;
     const faster = bytes <= this.#reissueBudget ? findFasterConnection(pool, connection, bytes, nowMs) : undefined;
     if (faster !== undefined) this.#reissueBudget -= bytes;

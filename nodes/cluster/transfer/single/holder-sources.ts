@@ -19,7 +19,7 @@ import { type GatewayDeps, gatewayFor } from "../gateway.ts";
 import type { HolderCache } from "../holder-cache.ts";
 import { cheapestFirst, type PathPriceDeps, priceFrom } from "../path-price.ts";
 import type { PeerPools } from "../pool/peer-pools.ts";
-import { SPLIT_BYTES_MIN } from "../pool/piece-reader.ts";
+import { FIRST_PIECE_BYTES_MIN, SHORT_READ, SPLIT_BYTES_MIN } from "../pool/piece-reader.ts";
 import type { TransferPriority } from "../transfer-scheduler.ts";
 import type { BlobSender } from "../verified-copy.ts";
 import { canSplit, readInOneStream, readInPieces } from "./holder-read.ts";
@@ -182,7 +182,7 @@ export class HolderSources {
       reading,
       open: (priority) => {
         if (speculative !== undefined) return speculative.stream(read.size);
-        const isPaced = priority === "background";
+        const isPaced = priority === "background" && !this.#isPartOfPull(read, peer);
         const wanted = {
           pools: this.#deps.pools,
           isClientPaced: this.#deps.isClientPaced,
@@ -195,7 +195,9 @@ export class HolderSources {
           requestIds: this.#transfer.requestIds,
           signal: reading.signal,
         };
-        if (!read.needsOneStream && read.size - read.offset > SPLIT_BYTES_MIN && canSplit(wanted)) {
+        // One stream is as slow as its connection, which may have lost a packet while the others are idle.
+        const oneStreamBytesMax = isPaced ? SPLIT_BYTES_MIN : FIRST_PIECE_BYTES_MIN;
+        if (!read.needsOneStream && read.size - read.offset > oneStreamBytesMax && canSplit(wanted)) {
           const { chunks, promote } = readInPieces(wanted, { start: read.offset, end: read.size });
           return { chunks: chunks(), promote, graceMs: 0, isPaced, isSplit: true };
         }
@@ -204,6 +206,16 @@ export class HolderSources {
       },
       close: async () => await speculative?.abandon(),
     };
+  }
+
+  /**
+   * Whether a prefetch is read like the layers that its client already waits for. Throttled in their favor, a small one
+   * would cost the client another round trip, and cross the link twice. Bandwidth limits still apply to every prefetch,
+   * and only a gateway knows those of its own link.
+   */
+  #isPartOfPull({ node, size }: SourceRead, peer: ReachablePeer): boolean {
+    if (!this.#transfer.isOnDemand || size > SHORT_READ.bytesMax || this.isGateway(node)) return false;
+    return this.#deps.pools.limitFrom(peer) === undefined;
   }
 
   /** Returns the speculative read if it is the one that `read` asks for, and ends it otherwise. */
