@@ -26,7 +26,7 @@ const LEAVE_TIMEOUT_MS = 60_000;
 const CHECK_TIMEOUT_MS = 5_000;
 const HANDSHAKE_TIMEOUT_MS = 5_000;
 const MEMBER_LIST_TIMEOUT_MS = 5_000;
-const REJOIN_ATTEMPTS_MAX = 30;
+const REJOIN_WAIT_MS = 20_000;
 const REJOIN_RETRY_MS = 1_000;
 const MEMBERS_ASKED_AT_ONCE = 16;
 
@@ -144,11 +144,11 @@ export class Departures {
     member: ClusterMember,
     departure: Departure,
     signal: AbortSignal,
-    attempts = 1,
+    sinceMs = this.#deps.clock.monotonicMs(),
   ): Promise<DepartureRefusal | undefined> {
     const { node, address } = member;
     const { action } = departure;
-    const { peers, ownInfo, directory, config, timers, membership } = this.#deps;
+    const { peers, ownInfo, directory, config, clock, timers, membership } = this.#deps;
     const peer = directory.peer(node);
     // Use a separate connection: the peer directory closes its own as soon as the member has left.
     const target = {
@@ -168,11 +168,12 @@ export class Departures {
     });
     if (failure === undefined) return answer;
     signal.throwIfAborted();
-    // On an empty disk, the node refuses every call until it has joined the trust domain, which it may only now do.
-    const isJoining = action === "rejoin" && failure.reason === "refused" && failure.error.code === "UNAVAILABLE";
-    if (!isJoining || attempts === REJOIN_ATTEMPTS_MAX) return refusalForFailure(member, action, failure);
+    // A pod that has just started may lack its DNS name. And on an empty disk, a node refuses every call until it has
+    // joined the trust domain, which it may only now do.
+    const mayRetry = action === "rejoin" && clock.monotonicMs() < sinceMs + REJOIN_WAIT_MS;
+    if (!mayRetry) return refusalForFailure(member, action, failure);
     await timers.sleep(REJOIN_RETRY_MS, signal);
-    return await this.#forward(member, departure, signal, attempts + 1);
+    return await this.#forward(member, departure, signal, sinceMs);
   }
 }
 
