@@ -65,29 +65,29 @@ function fieldsOf(
   outcome: RequestOutcome,
   route: string,
 ): LogFields {
-  const [path = ""] = rawTarget.split("?", 1);
-  const sources = outcome.sources?.() ?? {};
-  const [traceId, waitedMs] = [traceIdOf(request.headers["traceparent"]), trace.waitedMs()];
+  const query = rawTarget.indexOf("?");
+  const sources = outcome.sources?.();
+  // The log omits what is undefined. Spreads would give the object many shapes, and cost as much as its serialization.
   return {
     requestId: trace.id,
-    ...(traceId === undefined ? {} : { traceId }),
+    traceId: traceIdOf(request.headers["traceparent"]),
     method: request.method,
-    path: path.slice(0, LOGGED_PATH_LENGTH_MAX),
+    path: rawTarget.slice(0, Math.min(query < 0 ? rawTarget.length : query, LOGGED_PATH_LENGTH_MAX)),
     route,
     status: outcome.status,
-    ...(outcome.code === undefined ? {} : { code: outcome.code }),
+    code: outcome.code,
     durationMs: Math.round(outcome.durationMs * 10) / 10,
-    ...(waitedMs === undefined ? {} : { waitedMs }),
+    waitedMs: trace.waitedMs(),
     receivedBytes: outcome.receivedBytes,
     sentBytes: outcome.sentBytes,
     remote: source.address,
-    ...(source.forwardedBy === undefined ? {} : { forwardedBy: source.forwardedBy.slice(0, LOGGED_AGENT_LENGTH_MAX) }),
+    forwardedBy: source.forwardedBy?.slice(0, LOGGED_AGENT_LENGTH_MAX),
     userAgent: request.headers["user-agent"]?.slice(0, LOGGED_AGENT_LENGTH_MAX),
-    ...(caller === undefined || caller.name === ANONYMOUS ? {} : { actor: caller.name }),
-    ...(outcome.cause === undefined ? {} : { cause: outcome.cause }),
-    ...(outcome.source === undefined ? {} : { source: outcome.source }),
-    ...(Object.keys(sources).some((name) => name !== "local") ? { sources } : {}),
-    ...(outcome.isCached === true ? { cached: true } : {}),
-    ...(params?.has("name") === true ? { repository: params.get("name") } : {}),
+    actor: caller?.name === ANONYMOUS ? undefined : caller?.name,
+    cause: outcome.cause,
+    source: outcome.source,
+    sources: sources !== undefined && Object.keys(sources).some((name) => name !== "local") ? sources : undefined,
+    cached: outcome.isCached === true ? true : undefined,
+    repository: params?.get("name"),
   };
 }

@@ -36,13 +36,19 @@ export class StandardError {
   /** Runs while the probe of the thread pool is pending. */
   #bypassTimer: NodeJS.Timeout | undefined;
   #hasThread = false;
+  #isScheduled = false;
 
   write(line: string): void {
     if (this.#lines.length >= BUFFERED_LENGTH_MAX) return;
     this.#lines += line;
     if (line.startsWith(ERROR_LINE) && this.#bypassTimer === undefined) this.#probePool();
     // Deferred, so that the lines of one event loop iteration share a write, and `flush` can still take them.
-    if (this.#inFlightBytes === 0) setImmediate(() => this.#writeNext());
+    if (this.#inFlightBytes > 0 || this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => {
+      this.#isScheduled = false;
+      this.#writeNext();
+    });
   }
 
   /** Writes all buffered lines synchronously, retrying EAGAIN for up to `FLUSH_MS_MAX`. */

@@ -19,7 +19,7 @@ test("the request log gives the cause of a 5xx, also where the client is told no
 
   const failed = { status: 503, cause: expect.stringContaining("the disk is on fire") };
   expect(lines).toMatchObject([failed, failed]);
-  expect(await lineOf(node, "/v2/app/tags/list")).not.toHaveProperty("cause");
+  expect(await lineOf(node, "/v2/app/tags/list")).toMatchObject({ cause: undefined });
 });
 
 test("a cause has every inner error and the detail, but no credentials or query of a URL", () => {
