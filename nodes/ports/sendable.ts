@@ -15,8 +15,14 @@ export type SendTarget = {
 
 /** A connection that reads the file itself, as one must that encrypts. */
 export type CopyTarget = {
-  /** `file` is a descriptor that stays open until this resolves. */
-  readonly copy: (file: number, span: ByteSpan) => Promise<CopyResult>;
+  readonly copy: (source: CopySource, span: ByteSpan) => Promise<CopyResult>;
+};
+
+export type CopySource = {
+  /** A descriptor that stays open until the copy has ended. */
+  readonly file: number;
+  /** Set if others have read the same version of the file lately. No other version in this process has its `id`. */
+  readonly hotVersion?: { readonly id: number; readonly size: number } | undefined;
 };
 
 export type CopyResult = {

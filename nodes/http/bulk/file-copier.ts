@@ -1,9 +1,9 @@
 /**
  * Copies spans of files to sockets where `sendfile` cannot, as under TLS. It runs on the thread that owns the socket.
  *
- * A download has buffers only while it has a slot. When its socket is full, it keeps the one buffer that is being
- * written, and returns the slot and the other buffers. Reading those bytes again costs less than holding them for
- * thousands of slow clients.
+ * Each write takes its bytes from the block cache, or else from the page cache. Only what neither has is read by the
+ * thread pool, a slot's worth at a time. When its socket is full, a download keeps the bytes that are being written, and
+ * returns the slot and the other buffers. Reading those again costs less than holding them for thousands of slow clients.
  */
 import { readv } from "node:fs";
 import type { Writable } from "node:stream";
@@ -12,19 +12,22 @@ import { freeMemory } from "../../../shared/free-memory.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { asError } from "../../../shared/oci/errors.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
-import type { CopyResult } from "../../ports/sendable.ts";
+import { readCached } from "../../platform/system/read-cached.ts";
+import type { CopyResult, CopySource } from "../../ports/sendable.ts";
+import { BLOCK_BYTES, type BlockCache, type Lease } from "./block-cache.ts";
 import { SLOT_BYTES, type SlotQueue } from "./slot-queue.ts";
 
-/** The longest write. A TLS socket keeps a buffer of the size of its longest write until it closes. */
-export const WRITE_BYTES_MAX = 64 * 1024;
-/** For all TLS threads together. */
-const SPARE_BUFFERS_MAX = (12 * SLOT_BYTES) / WRITE_BYTES_MAX;
+/** The usual write. A TLS socket keeps a buffer of the size of its longest write until it closes. */
+export const WRITE_BYTES = 64 * 1024;
+/** Takes about a fifth less CPU time for each byte. A socket gets such writes once it has taken as much without a pause. */
+export const LONG_WRITE_BYTES = BLOCK_BYTES;
+/** These two are for all TLS threads together. */
+export const LONG_WRITE_SOCKETS_MAX = 64;
+const SPARE_BYTES_MAX = 12 * SLOT_BYTES;
 
 const readInto = promisify(readv);
 
-export type CopyRequest = {
-  /** Descriptor of the file, which stays open until the result. */
-  readonly file: number;
+export type CopyRequest = CopySource & {
   readonly span: ByteSpan;
   readonly account?: string | undefined;
   /** The lowest of an account goes first. */
@@ -37,17 +40,21 @@ type Written = { readonly bytes: number; readonly pending?: Promise<boolean> };
 
 export class FileCopier {
   readonly #queue: SlotQueue;
-  readonly #spare: ArrayBuffer[] = [];
-  readonly #spareMax: number;
+  readonly #blocks: BlockCache | undefined;
+  readonly #share: number;
+  /** By their size. */
+  readonly #spare = new Map<number, ArrayBuffer[]>();
+  readonly #withLongWrites = new Set<Writable>();
 
-  /** `threads` share the limit for spare buffers. No thread needs more than half of it. */
-  constructor(queue: SlotQueue, threads = 1) {
+  /** `threads` share the limits. No thread needs more than half of them. */
+  constructor(queue: SlotQueue, blocks?: BlockCache, threads = 1) {
     this.#queue = queue;
-    this.#spareMax = SPARE_BUFFERS_MAX / Math.max(2, threads);
+    this.#blocks = blocks;
+    this.#share = 1 / Math.max(2, threads);
   }
 
   dropSpareBuffers(): void {
-    for (const memory of this.#spare.splice(0)) freeMemory(memory);
+    for (const spare of this.#spare.values()) for (const memory of spare.splice(0)) freeMemory(memory);
   }
 
   /**
@@ -60,7 +67,7 @@ export class FileCopier {
     closed: AbortSignal,
     interrupt?: AbortSignal,
   ): Promise<CopyResult> {
-    const { file, span, account, rank, idleMs } = request;
+    const { span, account, rank, idleMs } = request;
     let at = span.start;
     let readBytesMax = SLOT_BYTES;
     let queuedMs = 0;
@@ -69,16 +76,16 @@ export class FileCopier {
         if (interrupt?.aborted === true) break;
         const slot = await this.#queue.acquire(rank, closed, account);
         queuedMs += slot.queuedMs;
-        const end = Math.min(span.end, at + slot.bytes, at + readBytesMax);
-        const { bytes, pending } = await this.#copyChunk(file, { start: at, end }, socket).finally(slot.release);
+        const chunk = { start: at, end: Math.min(span.end, at + slot.bytes) };
+        const { bytes, pending } = await this.#copyChunk(request, chunk, socket, readBytesMax).finally(slot.release);
         if (pending !== undefined) {
           using _ = setTimeout(() => socket.destroy(), idleMs);
           if (!(await unlessAborted(pending, closed))) break;
         }
         at += bytes;
-        // Read about as much as the socket takes at a time, so that little is read twice.
-        readBytesMax =
-          pending === undefined ? Math.min(SLOT_BYTES, 2 * readBytesMax) : Math.max(WRITE_BYTES_MAX, bytes);
+        if (bytes >= LONG_WRITE_BYTES) this.#allowLongWrites(socket);
+        // The pool reads about as much as the socket takes at a time, so that little is read twice.
+        readBytesMax = pending === undefined ? Math.min(SLOT_BYTES, 2 * readBytesMax) : Math.max(WRITE_BYTES, bytes);
       }
     } catch (cause) {
       const { code, message }: NodeJS.ErrnoException = asError(cause);
@@ -87,60 +94,103 @@ export class FileCopier {
     return { sentBytes: at - span.start, queuedMs };
   }
 
-  async #copyChunk(file: number, span: ByteSpan, socket: Writable): Promise<Written> {
-    const buffers = await this.#read(file, span);
-    const written = await this.#writeUntilFull(buffers, socket);
-    for (const unwritten of buffers.splice(0)) this.#recycle(unwritten);
+  async #copyChunk(
+    source: CopySource,
+    { start, end }: ByteSpan,
+    socket: Writable,
+    readBytesMax: number,
+  ): Promise<Written> {
+    const writeBytes = this.#withLongWrites.has(socket) ? LONG_WRITE_BYTES : WRITE_BYTES;
+    const cached = await writeUntilFull(socket, (sentBytes) => {
+      const at = start + sentBytes;
+      // Writes end at multiples of their size, so that none spans two blocks.
+      const writeEnd = Math.min(end, at - (at % writeBytes) + writeBytes);
+      return at === end ? undefined : this.#readFromMemory(source, { start: at, end: writeEnd });
+    });
+    if (cached.bytes > 0) return cached;
+
+    const leases = await this.#readFromDisk(
+      source.file,
+      { start, end: Math.min(end, start + readBytesMax) },
+      writeBytes,
+    );
+    const written = await writeUntilFull(socket, () => leases.shift());
+    for (const unwritten of leases) unwritten.release();
     return written;
   }
 
-  async #read(file: number, { start, end }: ByteSpan): Promise<Buffer<ArrayBuffer>[]> {
-    const buffers: Buffer<ArrayBuffer>[] = [];
-    for (let at = start; at < end; at += WRITE_BYTES_MAX) {
-      const memory = this.#spare.pop() ?? new ArrayBuffer(WRITE_BYTES_MAX);
-      buffers.push(Buffer.from(memory, 0, Math.min(WRITE_BYTES_MAX, end - at)));
-    }
+  #allowLongWrites(socket: Writable): void {
+    const sockets = this.#withLongWrites;
+    if (sockets.has(socket) || sockets.size >= LONG_WRITE_SOCKETS_MAX * this.#share || socket.destroyed) return;
+    sockets.add(socket);
+    socket.once("close", () => sockets.delete(socket));
+  }
+
+  #readFromMemory({ file, hotVersion }: CopySource, { start, end }: ByteSpan): Lease | undefined {
+    const read = (target: Uint8Array, position: number): number => readCached(file, target, position);
+    const block = hotVersion && this.#blocks?.lease({ ...hotVersion, read }, start);
+    if (block !== undefined) return { ...block, bytes: block.bytes.subarray(0, end - start) };
+    const { bytes, release } = this.#leaseBuffer(end - start);
+    const bytesRead = read(bytes, start);
+    if (bytesRead > 0) return { bytes: bytes.subarray(0, bytesRead), release };
+    release();
+    return undefined;
+  }
+
+  async #readFromDisk(file: number, { start, end }: ByteSpan, writeBytes: number): Promise<Lease[]> {
+    const leases: Lease[] = [];
+    for (let at = start; at < end; at += writeBytes) leases.push(this.#leaseBuffer(Math.min(writeBytes, end - at)));
+    const buffers = leases.map(({ bytes }) => bytes);
     const { bytesRead } = await readInto(file, buffers, start);
     if (bytesRead === 0) throw new Error(`the file ends at ${start}, before what was asked for`);
     // After a short read, the rest of the buffers holds bytes of other downloads.
-    const filled = buffers.slice(0, Math.ceil(bytesRead / WRITE_BYTES_MAX));
-    return filled.map((buffer, index) => buffer.subarray(0, bytesRead - index * WRITE_BYTES_MAX));
+    const filled = leases.slice(0, Math.ceil(bytesRead / writeBytes));
+    return filled.map(({ bytes, release }, at) => ({
+      bytes: bytes.subarray(0, bytesRead - at * writeBytes),
+      release,
+    }));
   }
 
-  /** Removes the buffers that it writes from `buffers`. */
-  async #writeUntilFull(buffers: Buffer<ArrayBuffer>[], socket: Writable): Promise<Written> {
-    const result = Promise.withResolvers<Written>();
-    const lastWrite = Promise.withResolvers<boolean>();
-    let bytes = 0;
-    let isOver = false;
-    const finish = (written: Written): void => {
-      isOver = true;
-      result.resolve(written);
+  #leaseBuffer(length: number): Lease {
+    const size = length > WRITE_BYTES ? LONG_WRITE_BYTES : WRITE_BYTES;
+    const spare = this.#spare.getOrInsert(size, []);
+    const memory = spare.pop() ?? new ArrayBuffer(size);
+    const release = (): void => {
+      if (spare.length * size < SPARE_BYTES_MAX * this.#share) spare.push(memory);
+      else freeMemory(memory);
     };
-    const writeNext = (): void => {
-      const buffer = buffers.shift();
-      if (buffer === undefined) return finish({ bytes });
-      bytes += buffer.length;
-      socket.write(buffer, (error) => {
-        if (error instanceof Error || socket.destroyed) return lastWrite.resolve(false);
-        this.#recycle(buffer);
-        if (isOver) lastWrite.resolve(true);
-        else writeNext();
-      });
-    };
-    // A write that the kernel takes at once completes within an iteration. One that takes longer waits for the client.
-    const watch = (earlierBytes: number): void => {
-      if (isOver) return;
-      if (bytes === earlierBytes) finish({ bytes, pending: lastWrite.promise });
-      else setImmediate(watch, bytes);
-    };
-    writeNext();
-    setImmediate(watch, 0);
-    return await result.promise;
+    return { bytes: new Uint8Array(memory, 0, length), release };
   }
+}
 
-  #recycle({ buffer }: Buffer<ArrayBuffer>): void {
-    if (this.#spare.length < this.#spareMax) this.#spare.push(buffer);
-    else freeMemory(buffer);
-  }
+/** Writes what `next` returns, until that is nothing or the socket is full. `next` gets the bytes sent so far. */
+async function writeUntilFull(socket: Writable, next: (sentBytes: number) => Lease | undefined): Promise<Written> {
+  const result = Promise.withResolvers<Written>();
+  const lastWrite = Promise.withResolvers<boolean>();
+  let bytes = 0;
+  let isOver = false;
+  const finish = (written: Written): void => {
+    isOver = true;
+    result.resolve(written);
+  };
+  const writeNext = (): void => {
+    const lease = next(bytes);
+    if (lease === undefined) return finish({ bytes });
+    bytes += lease.bytes.length;
+    socket.write(lease.bytes, (error) => {
+      lease.release();
+      if (error instanceof Error || socket.destroyed) lastWrite.resolve(false);
+      else if (isOver) lastWrite.resolve(true);
+      else writeNext();
+    });
+  };
+  // A write that the kernel takes at once completes within an iteration. One that takes longer waits for the client.
+  const watch = (earlierBytes: number): void => {
+    if (isOver) return;
+    if (bytes === earlierBytes) finish({ bytes, pending: lastWrite.promise });
+    else setImmediate(watch, bytes);
+  };
+  writeNext();
+  setImmediate(watch, 0);
+  return await result.promise;
 }

@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import { InvariantError, invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { RequestTrace } from "../../cluster/runtime/request-trace.ts";
-import type { CopyResult, CopyTarget, Sendable, Sendfile } from "../../ports/sendable.ts";
+import type { CopyResult, CopySource, CopyTarget, Sendable, Sendfile } from "../../ports/sendable.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
 import type { FileCopier } from "../bulk/file-copier.ts";
@@ -137,24 +137,24 @@ export class BodyWriter {
   }
 
   /** A limited download is copied in one piece for each turn, so that it has no slot and no buffer while it waits. */
-  readonly #copy: CopyTarget["copy"] = async (file, { start, end }) => {
+  readonly #copy: CopyTarget["copy"] = async (source, { start, end }) => {
     const throttle = this.#throttle;
     for (let at = start; ;) {
       const isLimited = throttle?.isLimited() === true;
       const wanted = isLimited ? await this.#awaitLimit(throttle, end - at).catch(disconnected) : end - at;
       if (wanted === 0) return { sentBytes: at - start };
       using limited = isLimited ? undefined : throttle?.watch();
-      const { sentBytes, failure } = await this.#copyPiece(file, { start: at, end: at + wanted }, limited?.signal);
+      const { sentBytes, failure } = await this.#copyPiece(source, { start: at, end: at + wanted }, limited?.signal);
       at += sentBytes;
       const mayGoOn = failure === undefined && (sentBytes === wanted || limited?.signal.aborted === true);
       if (at === end || !mayGoOn) return { sentBytes: at - start, failure };
     }
   };
 
-  async #copyPiece(file: number, span: ByteSpan, interrupt: AbortSignal | undefined): Promise<CopyResult> {
+  async #copyPiece(source: CopySource, span: ByteSpan, interrupt: AbortSignal | undefined): Promise<CopyResult> {
     const { response, copier, account, idleMs, signal } = this.#deps;
     const { socket } = response.req;
-    const request = { file, span, account, rank: this.#rank, idleMs };
+    const request = { ...source, span, account, rank: this.#rank, idleMs };
     const result = await (socket instanceof ThreadSocket
       ? socket.copy(request, interrupt)
       : copier.copy(request, socket, signal, interrupt));

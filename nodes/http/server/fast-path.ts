@@ -9,7 +9,7 @@ import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { BODY_IDLE_MS_MAX, BUFFERED_SMALL_BYTES, MEDIUM_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Principal } from "../auth/principal.ts";
-import { WRITE_BYTES_MAX } from "../bulk/file-copier.ts";
+import { WRITE_BYTES } from "../bulk/file-copier.ts";
 import { ROUND_ROBIN_LENGTH_MAX } from "../bulk/slot-queue.ts";
 import { MAX_STALENESS, MIN_VERSION, REQUEST_ID } from "../request/meridian-headers.ts";
 import { lengthOf, type Reply } from "../response/reply.ts";
@@ -41,7 +41,11 @@ export class FastPath {
   readonly #commonRawHeaders: readonly string[];
   /** Responses not yet flushed to the kernel. Each keeps its bytes in memory, even if the cache evicts them. */
   readonly #unsent = new Set<Promise<undefined>>();
-  readonly #batch = new WriteBatch((exchange) => this.#releaseWhenSent(exchange));
+  readonly #batch = new WriteBatch({
+    end: (exchange, bytes) => this.#end(exchange, bytes),
+    onWritten: (exchange) => this.#releaseWhenSent(exchange),
+  });
+  #queuedMedium = 0;
   #unsentMedium = 0;
 
   constructor(deps: ResponderDeps) {
@@ -69,13 +73,10 @@ export class FastPath {
     if (sentBytes > bytesMax) return false;
 
     response.writeHead(reply.status, this.#rawHeadersOf(withNamespace(reply, target), exchange.trace.id));
-    if (sentBytes <= BUFFERED_SMALL_BYTES) this.#batch.add(exchange, bytes);
-    else {
-      if (bytes !== undefined && request.socket instanceof TLSSocket) endInPieces(response, bytes);
-      else response.end(bytes);
-      this.#countUntilSent(exchange);
-      this.#releaseWhenSent(exchange);
-    }
+    if (sentBytes > BUFFERED_SMALL_BYTES) this.#queuedMedium += 1;
+    this.#batch.add(exchange, bytes);
+    // Only the write shows whether a response stays unsent.
+    if (this.#queuedMedium > 0 && this.#queuedMedium + this.#unsentMedium >= UNSENT_RESPONSES_MAX) this.#batch.write();
     const durationMs = clock.monotonicMs() - exchange.startedMs;
     accessLog.record(exchange, {
       status: reply.status,
@@ -95,8 +96,12 @@ export class FastPath {
     await Promise.all(this.#unsent);
   }
 
-  /** Small responses do not count: each is unsent until a TLS thread reports back, however fast its client is. */
-  #countUntilSent({ request: { socket }, response }: Exchange): void {
+  /** Small responses are not counted: each is unsent until a TLS thread reports back, however fast its client is. */
+  #end({ request: { socket }, response }: Exchange, bytes: Uint8Array | undefined): void {
+    if (bytes === undefined || bytes.length <= BUFFERED_SMALL_BYTES) return void response.end(bytes);
+    this.#queuedMedium -= 1;
+    if (socket instanceof TLSSocket) endInPieces(response, bytes);
+    else response.end(bytes);
     if (socket.writableLength === 0 || response.closed) return;
     this.#unsentMedium += 1;
     response.once("close", () => (this.#unsentMedium -= 1));
@@ -140,8 +145,8 @@ export class FastPath {
 
 /** The timeout of a TLS socket sees no progress within one write, and would take a slow reader for a stalled one. */
 function endInPieces(response: ServerResponse, bytes: Uint8Array): void {
-  if (bytes.length <= WRITE_BYTES_MAX) return void response.end(bytes);
-  response.write(bytes.subarray(0, WRITE_BYTES_MAX), (error) => {
-    if (!(error instanceof Error)) endInPieces(response, bytes.subarray(WRITE_BYTES_MAX));
+  if (bytes.length <= WRITE_BYTES) return void response.end(bytes);
+  response.write(bytes.subarray(0, WRITE_BYTES), (error) => {
+    if (!(error instanceof Error)) endInPieces(response, bytes.subarray(WRITE_BYTES));
   });
 }

@@ -10,7 +10,7 @@ import { BODY_IDLE_MS_MAX, BUFFERED_BYTES_MAX } from "../../../shared/limits.ts"
 import { DeadlineError } from "../../cluster/runtime/request-deadline.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
-import { FileCopier } from "../bulk/file-copier.ts";
+import type { FileCopier } from "../bulk/file-copier.ts";
 import { LoopBudget } from "../limits/loop-budget.ts";
 import { MemoryBudget } from "../limits/memory-budget.ts";
 import type { HandlerDeps, Listener } from "../request/call.ts";
@@ -30,6 +30,7 @@ export type ResponderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly accessLog: AccessLog;
   readonly pipelining: Pipelining;
   readonly scheduler: BulkScheduler;
+  readonly copier: FileCopier;
   readonly handlerDeps: HandlerDeps;
   /** How long a body or a reader may be idle; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
@@ -45,7 +46,6 @@ export class Responder {
   readonly budget: MemoryBudget;
   readonly #deps: ResponderDeps;
   readonly #loopBudget: LoopBudget;
-  readonly #copier: FileCopier;
   readonly #inFlight = new Map<Exchange, AbortController>();
   /** Work whose request got 503 at its deadline. It may still write, so a shutdown waits for it. */
   readonly #lateWork = new Set<Promise<unknown>>();
@@ -57,7 +57,6 @@ export class Responder {
     this.#deps = deps;
     this.budget = new MemoryBudget(deps.heldBytesMax ?? BUFFERED_BYTES_MAX);
     this.#loopBudget = new LoopBudget(deps.clock);
-    this.#copier = new FileCopier(deps.scheduler.files);
   }
 
   /** Whether responses close their connections: DNS or a load balancer can only move a client when it reconnects. */
@@ -104,7 +103,7 @@ export class Responder {
   open(exchange: Exchange): ResponseContext {
     if (exchange.responseContext !== undefined) return exchange.responseContext;
     const { request, response } = exchange;
-    const { clock, timers, scheduler, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
+    const { clock, timers, scheduler, copier, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
     const controller = new AbortController();
     const onClose = (): void => this.#inFlight.get(exchange)?.abort(new ClientGoneError("the client went away"));
     // A broken connection closes as well, but an `error` event without a listener would end the process.
@@ -128,7 +127,7 @@ export class Responder {
       isLast,
       scheduler,
       account,
-      copier: this.#copier,
+      copier,
       trace: exchange.trace,
       onSendfile: () => exchange.releaseDescriptors?.(),
       signal,

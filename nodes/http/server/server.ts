@@ -34,7 +34,9 @@ import type { TlsSource } from "../../ports/tls.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import { Authenticator } from "../auth/authenticator.ts";
 import { LoginThrottle } from "../auth/login-throttle.ts";
+import { BlockCache, createBlockMemory } from "../bulk/block-cache.ts";
 import { BulkScheduler, type OnWaited } from "../bulk/bulk-scheduler.ts";
+import { FileCopier } from "../bulk/file-copier.ts";
 import { PullLimits } from "../limits/pull-limits.ts";
 import type { HandlerDeps, Listener, RenderedMetrics } from "../request/call.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
@@ -239,16 +241,18 @@ async function open(
   // Prometheus misses the first increase of a series that does not begin at 0.
   for (const direction of ["download", "upload"] as const) onWaited(direction, 0);
   const scheduler = new BulkScheduler(onWaited);
+  const blocks = tls === undefined ? undefined : createBlockMemory();
+  const copier = new FileCopier(scheduler.files, blocks && new BlockCache(blocks));
   const app = createApp(deps, router, (error, socket) =>
     rejectMalformed(error, socket, { pipelining, timers, telemetry }),
   );
   const threads =
     tls !== undefined && app.server instanceof TlsServer
-      ? manageTls(app.server, { ...deps, tls, handshakeTimeoutMs, scheduler, onWaited })
+      ? manageTls(app.server, { ...deps, tls, handshakeTimeoutMs, scheduler, blocks, onWaited })
       : undefined;
   const inbox = threads?.inbox;
   const handlerDeps = { ...shared, openApi: () => app.swagger() };
-  const common = { ...deps, listener, sources, pipelining, scheduler, descriptors };
+  const common = { ...deps, listener, sources, pipelining, scheduler, copier, descriptors };
   const requestPipeline = new RequestPipeline({ ...common, router, inbox, handlerDeps });
   await collectOpenApi(app);
   requestPipeline.install(app);

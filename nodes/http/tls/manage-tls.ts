@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import type { Server, TLSSocket } from "node:tls";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { TlsSource } from "../../ports/tls.ts";
+import type { BlockMemory } from "../bulk/block-cache.ts";
 import type { BulkScheduler, OnWaited } from "../bulk/bulk-scheduler.ts";
 import { type Credentials, ServerCredentials } from "./credentials.ts";
 import type { HandshakeFailure } from "./messages.ts";
@@ -15,6 +16,7 @@ type ManageTlsDeps = {
   readonly handshakeTimeoutMs: number;
   readonly telemetry: Telemetry;
   readonly scheduler: BulkScheduler;
+  readonly blocks?: BlockMemory | undefined;
   readonly onWaited: OnWaited;
 };
 

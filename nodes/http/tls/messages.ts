@@ -2,12 +2,17 @@
 import type { Socket } from "node:net";
 import type { Worker } from "node:worker_threads";
 import type { CopyResult } from "../../ports/sendable.ts";
+import type { BlockMemory } from "../bulk/block-cache.ts";
 import type { Direction } from "../bulk/bulk-scheduler.ts";
 import type { CopyRequest } from "../bulk/file-copier.ts";
 import type { Credentials } from "./credentials.ts";
 
 /** `threads` is their number; they share the limits for buffers. */
-export type ThreadSettings = { readonly handshakeTimeout: number; readonly threads: number };
+export type ThreadSettings = {
+  readonly handshakeTimeout: number;
+  readonly threads: number;
+  readonly blocks: BlockMemory | undefined;
+};
 
 export type ConnectionCommand = { readonly id: number } & (
   | { readonly kind: "write"; readonly bytes: Uint8Array }

@@ -2,7 +2,7 @@
 import type { TLSSocket } from "node:tls";
 import { freeMemory } from "../../../shared/free-memory.ts";
 import { unreachable } from "../../../shared/invariant.ts";
-import { type CopyRequest, type FileCopier, WRITE_BYTES_MAX } from "../bulk/file-copier.ts";
+import { type CopyRequest, type FileCopier, WRITE_BYTES } from "../bulk/file-copier.ts";
 import { type ConnectionCommand, joinForTransfer, type Outbox, type ThreadEvent } from "./messages.ts";
 
 /** Flow control: bytes that the main thread may have yet to process. Only a long upload earns the larger window. */
@@ -100,11 +100,11 @@ export class ThreadConnection {
 
   #write(bytes: Uint8Array): void {
     const { id, socket, outbox } = this.#deps;
-    socket.write(bytes.subarray(0, WRITE_BYTES_MAX), (error) => {
+    socket.write(bytes.subarray(0, WRITE_BYTES), (error) => {
       if (error instanceof Error || socket.destroyed) return;
-      const isComplete = bytes.length <= WRITE_BYTES_MAX;
+      const isComplete = bytes.length <= WRITE_BYTES;
       outbox.add({ kind: isComplete ? "written" : "progress", id });
-      if (!isComplete) this.#write(bytes.subarray(WRITE_BYTES_MAX));
+      if (!isComplete) this.#write(bytes.subarray(WRITE_BYTES));
     });
   }
 

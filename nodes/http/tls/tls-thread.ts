@@ -3,6 +3,7 @@ import type { Socket } from "node:net";
 import { createServer, type Server, type TLSSocket } from "node:tls";
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { unawaited } from "../../../shared/unawaited.ts";
+import { BlockCache } from "../bulk/block-cache.ts";
 import { BulkScheduler } from "../bulk/bulk-scheduler.ts";
 import { FileCopier } from "../bulk/file-copier.ts";
 import { collectWhenIdle } from "../limits/idle-collection.ts";
@@ -23,9 +24,9 @@ class TlsThread {
   /** A TLS socket does not expose the TCP socket that it wraps, but has the same addresses. */
   readonly #idsByAddresses = new Map<string, number>();
 
-  constructor(port: MessagePort, { handshakeTimeout, threads }: ThreadSettings) {
+  constructor(port: MessagePort, { handshakeTimeout, threads, blocks }: ThreadSettings) {
     this.#outbox = new Outbox(port);
-    this.#copier = new FileCopier(this.#scheduler.files, threads);
+    this.#copier = new FileCopier(this.#scheduler.files, blocks && new BlockCache(blocks), threads);
     collectWhenIdle(() => this.#copier.dropSpareBuffers());
     const options = { handshakeTimeout, ALPNProtocols: ["http/1.1"] };
     this.#server = createServer(options, (socket) => this.#onSecure(socket));

@@ -12,6 +12,7 @@ import { Worker } from "node:worker_threads";
 import { threadFile } from "../../../shared/package-files.ts";
 import { unawaited } from "../../../shared/unawaited.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import type { BlockMemory } from "../bulk/block-cache.ts";
 import type { BulkScheduler, OnWaited } from "../bulk/bulk-scheduler.ts";
 import type { Credentials } from "./credentials.ts";
 import { Inbox } from "./inbox.ts";
@@ -34,6 +35,7 @@ type TlsThreadsDeps = {
   readonly telemetry: Telemetry;
   /** That of the main thread. */
   readonly scheduler: BulkScheduler;
+  readonly blocks?: BlockMemory | undefined;
   readonly credentials: () => Credentials;
   readonly onHandshakeFailed: (failure: HandshakeFailure) => void;
   readonly onWaited: OnWaited;
@@ -111,7 +113,8 @@ export class TlsThreads {
     const { promise, resolve } = Promise.withResolvers<undefined>();
     let worker: Worker;
     try {
-      const workerData: ThreadSettings = { handshakeTimeout: this.#deps.handshakeTimeoutMs, threads: this.#count };
+      const { handshakeTimeoutMs: handshakeTimeout, blocks } = this.#deps;
+      const workerData: ThreadSettings = { handshakeTimeout, threads: this.#count, blocks };
       worker = new Worker(threadFile("tls-thread"), { workerData });
     } catch (cause) {
       return this.#replaceThread(cause);

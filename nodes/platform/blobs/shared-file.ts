@@ -11,9 +11,10 @@ import type { FileHandle } from "node:fs/promises";
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES, SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
-import type { CopyTarget, OpenFile, SendTarget } from "../../ports/sendable.ts";
+import type { CopySource, CopyTarget, OpenFile, SendTarget } from "../../ports/sendable.ts";
 import { classifyDiskError } from "../files/disk-failure.ts";
 import type { FileSender } from "../sendfile/file-sender.ts";
+import { readCached } from "../system/read-cached.ts";
 import { ThreadError } from "../system/system-error.ts";
 import type { BufferPool } from "./buffer-pool.ts";
 
@@ -27,6 +28,8 @@ export type Incoming = {
 
 export class SharedFile {
   readonly handle: FileHandle;
+  /** Set by the owner at the second reader of a complete file. Most layers have none soon. */
+  hotVersion: CopySource["hotVersion"];
   readonly #pool: BufferPool;
   readonly #sender: FileSender;
   readonly #onClose: (() => void) | undefined;
@@ -131,7 +134,7 @@ export class SharedFile {
   }
 
   async #copyTo(span: ByteSpan, target: CopyTarget): Promise<boolean> {
-    const { sentBytes, failure } = await target.copy(this.handle.fd, span);
+    const { sentBytes, failure } = await target.copy({ file: this.handle.fd, hotVersion: this.hotVersion }, span);
     if (failure !== undefined) {
       throw classifyDiskError("sending a blob", new ThreadError(failure.code, failure.message));
     }
@@ -153,7 +156,9 @@ export class SharedFile {
     const copied = target.length === 0 ? 0 : (incoming?.copyRecent(target, start) ?? 0);
     if (copied > 0) return target.subarray(0, copied);
     await incoming?.waitUntilWritten(start + target.length);
-    for (let done = 0; done < target.length;) {
+    // For a short read, the trip to the thread pool would cost many times as much as the read.
+    const isShort = target.length > 0 && target.length <= SMALL_BLOB_BYTES_MAX;
+    for (let done = isShort ? readCached(this.handle.fd, target, start) : 0; done < target.length;) {
       const bytesRead = await readInto(this.handle.fd, target, done, start + done);
       if (bytesRead === 0) throw new Error(`the file ends at ${start + done}, before what was asked for`);
       done += bytesRead;

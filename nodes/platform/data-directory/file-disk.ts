@@ -1,5 +1,5 @@
 /** Implements `Disk` (blob store and staging files) on the local file system. See `blob-directories.ts` for layout. */
-import { type BigIntStats, constants, type Stats } from "node:fs";
+import { constants, type Stats } from "node:fs";
 import { type FileHandle, lstat, open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { DescriptorBudget } from "../../../shared/collections/descriptor-budget.ts";
@@ -8,15 +8,15 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Disk } from "../../ports/disk.ts";
 import type { DiskReserve } from "../../ports/reserve.ts";
-import type { OpenFile } from "../../ports/sendable.ts";
 import type { StagedEntry, Staging, StagingName } from "../../ports/staging.ts";
 import { BlobDirectories, isStagingName } from "../blobs/blob-directories.ts";
 import { BufferPool } from "../blobs/buffer-pool.ts";
+import { OpenFiles, openExisting, statOrClose } from "../blobs/open-files.ts";
 import { ReserveFiles } from "../blobs/reserve-files.ts";
 import { SharedFile } from "../blobs/shared-file.ts";
 import { PRIVATE_FILE, syncDirectory } from "../files/directories.ts";
-import { classifyDiskError, withDiskErrors } from "../files/disk-failure.ts";
-import { stampAt, stampOf } from "../files/file-stamp.ts";
+import { withDiskErrors } from "../files/disk-failure.ts";
+import { stampAt } from "../files/file-stamp.ts";
 import { FileSender } from "../sendfile/file-sender.ts";
 import { FileStaging } from "../staging/file-staging.ts";
 import { SlotPool } from "../staging/slot-pool.ts";
@@ -33,8 +33,7 @@ export class FileDisk implements Disk {
   readonly #slotPool = new SlotPool();
   readonly #writerThreads = new WriteLanes();
   readonly #sender = new FileSender(this.descriptors);
-  /** The files that are being read, by stamp and path. */
-  readonly #reading = new Map<string, SharedFile>();
+  readonly #files = new OpenFiles({ descriptors: this.descriptors, pool: this.#pool, sender: this.#sender });
   /** Names of the open staging files. Each has one writer, because a writer tracks the file's size in memory. */
   readonly #openNames = new Set<StagingName>();
 
@@ -83,11 +82,11 @@ export class FileDisk implements Disk {
   readonly put = async (digest: Digest, staging: Staging): Promise<void> => await staging.commit(digest);
 
   readonly open = async (digest: Digest): Promise<StoredBlob | undefined> =>
-    await this.#openFile(this.#directories.blobPath(digest));
+    await this.#files.open(this.#directories.blobPath(digest));
 
   /** Opens a staging file for reading like a blob. Its pending writes must have finished. */
   readonly openStaged = async (name: StagingName): Promise<StoredBlob | undefined> =>
-    await this.#openFile(this.#directories.stagingPath(name));
+    await this.#files.open(this.#directories.stagingPath(name));
 
   readonly removeStaged = async (name: StagingName): Promise<void> =>
     await rm(this.#directories.stagingPath(name), { force: true });
@@ -148,57 +147,11 @@ export class FileDisk implements Disk {
     return bavail * frsize;
   };
 
-  /**
-   * Readers of one file share a descriptor. Each still opens the path first, so it never gets a file that has been
-   * removed or replaced since an earlier reader opened it.
-   */
-  async #openFile(path: string): Promise<StoredBlob | undefined> {
-    const handle = await openExisting(path, constants.O_RDONLY);
-    if (handle === undefined) return undefined;
-    const found = await statOrClose(handle);
-    const key = `${stampOf(found)} ${path}`;
-    const shared = this.#reading.get(key);
-    const file = shared?.retain() ?? this.#share(key, handle);
-    let isOpen = true;
-    const close = async (): Promise<void> => {
-      if (!isOpen) return;
-      isOpen = false;
-      await file.close();
-    };
-    // The duplicate was never read, so a failure to close it concerns no reader.
-    if (shared !== undefined) await handle.close().catch(() => undefined);
-    return { ...file, size: Number(found.size), stamp: stampOf(found), close };
-  }
-
-  #share(key: string, handle: FileHandle): OpenFile {
-    const release = this.descriptors.take(1);
-    const file = new SharedFile(handle, this.#pool, this.#sender, () => {
-      this.#reading.delete(key);
-      release();
-    });
-    this.#reading.set(key, file);
-    return file.reference;
-  }
-
   #createStaging(name: StagingName, handle: FileHandle, size: number): Staging {
     this.#openNames.add(name);
     const onEnd = (): void => void this.#openNames.delete(name);
     const deps = { directories: this.#directories, slots: this.#slotPool, lanes: this.#writerThreads, onEnd };
     return new FileStaging(name, new SharedFile(handle, this.#pool, this.#sender), deps, size);
-  }
-}
-
-async function openExisting(path: string, access: number): Promise<FileHandle | undefined> {
-  return await withDiskErrors("opening a blob", () => unlessMissing(open(path, access | constants.O_NOFOLLOW)));
-}
-
-/** Closes the handle if `stat` fails: Node crashes when it garbage-collects an open handle. */
-async function statOrClose(handle: FileHandle): Promise<BigIntStats> {
-  try {
-    return await handle.stat({ bigint: true });
-  } catch (cause) {
-    await handle.close();
-    throw classifyDiskError("opening a blob", cause);
   }
 }
 

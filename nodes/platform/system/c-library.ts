@@ -16,3 +16,8 @@ export function cFunctions<const Signatures extends FunctionDefinitions>(
     return undefined;
   }
 }
+
+/** Returns the address of the first byte, for a C structure that points to it. Call it only if `cFunctions` has succeeded. */
+export function addressOf(bytes: Uint8Array): bigint {
+  return process.getBuiltinModule("node:ffi").getRawPointer(bytes);
+}

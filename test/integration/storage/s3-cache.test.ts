@@ -53,7 +53,7 @@ async function drain(blob: StoredBlob | undefined, midway?: () => Promise<unknow
 async function drainBySendfile(blob: StoredBlob | undefined) {
   invariant(blob !== undefined, "the blob was opened");
   const chunks: Buffer[] = [];
-  const copy: CopyTarget["copy"] = async (file, { start, end }) => {
+  const copy: CopyTarget["copy"] = async ({ file }, { start, end }) => {
     const chunk = Buffer.alloc(end - start);
     chunks.push(chunk);
     return { sentBytes: readSync(file, chunk, { position: start }) };

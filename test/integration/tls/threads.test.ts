@@ -1,6 +1,6 @@
 /** Layers on a real disk, whose files the TLS threads read themselves, and what happens when a thread is lost. */
 import { once } from "node:events";
-import { glob, open, readdir, readlink, realpath, utimes } from "node:fs/promises";
+import { glob, open, readdir, readlink, realpath, truncate, utimes } from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
 import { connect, createServer, Socket } from "node:net";
 import os from "node:os";
@@ -296,6 +296,44 @@ describe.each([0, 2])("with %i TLS threads", (threads) => {
     await handle.write("corrupt", SIZE - 1_000_000);
 
     expect((await download()).length).toBeLessThan(length);
+  });
+
+  test.each([1, 3])(
+    "a file that is truncated during %i downloads breaks them, and no more",
+    needs("linux"),
+    async (count) => {
+      const node = await startNode(threads);
+      const file = await pushLayer(node);
+      const downloads = await Array.fromAsync({ length: count }, async () => await startDownload(node));
+
+      await truncate(file, Math.floor(SIZE / 2));
+
+      for (const { finish } of downloads) {
+        const body = await finish();
+        expect([body.length, digestOf(body)]).toEqual([
+          Math.floor(SIZE / 2),
+          digestOf(LAYER.bytes.subarray(0, body.length)),
+        ]);
+      }
+      expect((await node.client.get("/v2/")).status).toBe(200);
+      expect(await node.metrics()).toContain(`meridian_tls_threads ${threads}\n`);
+      expect((await node.client.get(PATH)).status).not.toBe(200);
+    },
+  );
+
+  test("a file that has been repaired is not served from the blocks of the damaged one", needs("linux"), async () => {
+    const node = await startNode(threads);
+    const file = await pushLayer(node);
+    const download = async () => digestOf(await (await startDownload(node)).finish());
+    const [first, second] = [await startDownload(node), await startDownload(node)];
+    await using handle = await open(file, "r+");
+    await handle.write("corrupt", SIZE - 1_000_000);
+    first.abort();
+    expect(digestOf(await second.finish())).not.toBe(LAYER.digest);
+
+    await handle.write(LAYER.bytes, 0, SIZE, 0);
+
+    expect([await download(), await download()]).toEqual([LAYER.digest, LAYER.digest]);
   });
 
   test("a graceful stop finishes a running download, and closes the other connections", needs("linux"), async () => {

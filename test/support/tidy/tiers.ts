@@ -15,7 +15,7 @@ type Module = {
   readonly imports?: readonly string[];
   /** Modules from which it may import types but no code. */
   readonly typesOnlyFrom?: readonly string[];
-  /** Path prefixes whose code it may import in spite of `typesOnlyFrom`. */
+  /** Path prefixes whose code it may import in spite of its tier and `typesOnlyFrom`. */
   readonly codeFrom?: readonly string[];
 };
 
@@ -29,7 +29,12 @@ export const MODULES: readonly Module[] = [
   { name: "nodes/registry", holds: ["nodes/registry/"], tier: 4 },
   { name: "nodes/node.ts", holds: ["nodes/node.ts", "nodes/wiring/"], tier: 5 },
   { name: "nodes/codec", holds: ["nodes/codec/"], tier: 5, imports: ["shared", "proto/gen", "nodes/ports"] },
-  { name: "nodes/http", holds: ["nodes/http/"], tier: 6 },
+  {
+    name: "nodes/http",
+    holds: ["nodes/http/"],
+    tier: 6,
+    codeFrom: ["nodes/platform/system/c-library.ts", "nodes/platform/system/read-cached.ts"],
+  },
   {
     name: "nodes/console",
     holds: ["nodes/console/"],

@@ -1,17 +1,25 @@
+import { once } from "node:events";
 import { open, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Writable } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
 import { BulkScheduler } from "../../../../nodes/http/bulk/bulk-scheduler.ts";
-import { FileCopier, WRITE_BYTES_MAX } from "../../../../nodes/http/bulk/file-copier.ts";
+import {
+  FileCopier,
+  LONG_WRITE_BYTES,
+  LONG_WRITE_SOCKETS_MAX,
+  WRITE_BYTES,
+} from "../../../../nodes/http/bulk/file-copier.ts";
+import { SLOT_BYTES } from "../../../../nodes/http/bulk/slot-queue.ts";
 import { digestOf, noise } from "../../../support/fixtures/oci-fixtures.ts";
 import { temporaryFolder } from "../../../support/temporary-folder.ts";
 
-const BYTES = noise(1_500_001, "a layer");
+const BYTES = noise(2_000_001, "a layer");
 
 /** Takes the bytes of a write only when it completes, so it notices a buffer that was reused too early. */
 class Client extends Writable {
   readonly #received: Buffer[] = [];
+  longestWrite = 0;
   #isStalled: boolean;
   #complete: (() => void) | undefined;
 
@@ -30,6 +38,7 @@ class Client extends Writable {
   }
 
   override _write(chunk: Buffer, _encoding: string, callback: () => void) {
+    this.longestWrite = Math.max(this.longestWrite, chunk.length);
     this.#complete = () => {
       this.#received.push(Buffer.from(chunk));
       callback();
@@ -62,7 +71,7 @@ test("stalled clients hold one buffer each and no slot, and get their own bytes 
 
   await copy(newest, { start: 100 });
   expect(newest.digest).toBe(digestOf(BYTES.subarray(100)));
-  expect(Math.max(...stalled.map(({ writableLength }) => writableLength))).toBe(WRITE_BYTES_MAX);
+  expect(Math.max(...stalled.map(({ writableLength }) => writableLength))).toBe(WRITE_BYTES);
 
   for (const client of stalled) client.resume();
   expect(await copying).toEqual(
@@ -87,4 +96,19 @@ test("a client that stays stalled is disconnected, which is no failure of the fi
 
   expect(await copy(client, { idleMs: 10 })).toEqual({ sentBytes: 0, queuedMs: expect.any(Number) });
   expect(client.destroyed).toBe(true);
+});
+
+test("only a limited number of fast clients get long writes, until one of them closes", async () => {
+  const copy = await copierOfLayer();
+  const served = async () => {
+    const client = new Client({ isStalled: false });
+    await copy(client, { end: SLOT_BYTES + LONG_WRITE_BYTES });
+    return client;
+  };
+  const early = await Array.fromAsync({ length: LONG_WRITE_SOCKETS_MAX / 2 }, served);
+
+  expect(new Set(early.map(({ longestWrite }) => longestWrite))).toEqual(new Set([LONG_WRITE_BYTES]));
+  expect((await served()).longestWrite).toBe(WRITE_BYTES);
+  for (const client of early.slice(0, 1)) await once(client.destroy(), "close");
+  expect((await served()).longestWrite).toBe(LONG_WRITE_BYTES);
 });
