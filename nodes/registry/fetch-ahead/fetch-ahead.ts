@@ -3,7 +3,7 @@
  *
  * Prefetching is speculative: no request waits for it, and nothing is retried. Layers are fetched at background
  * priority, within the bandwidth limits, or one request could bypass them for gigabytes that nobody reads. Where no
- * limit applies, a small layer does not yield to clients on the link.
+ * limit applies, a small layer yields only to the clients of other repositories.
  *
  * Behind a load balancer, this node may prefetch layers that the client then requests from another. They still enter
  * the region only once.

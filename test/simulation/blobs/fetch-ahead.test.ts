@@ -96,6 +96,20 @@ describe("a pull in a lazy region", () => {
     expect(cluster.wanBytes("eu", "us") / (3 * MIB)).toBeCloseTo(1, 2);
   });
 
+  test("yields to the client of another repository, because its own may have left", async () => {
+    const { cluster, eu, us, push, get, pull } = await start();
+    const layers = Array.from({ length: 40 }, (_, at) => layer(`small ${at}`, MIB / 2));
+    const other = layer("other", MIB);
+    await eu.push("other", other.bytes);
+    await get(await push([a, ...layers]));
+    cluster.network.set(eu.name, us.name, { bytesPerSecond: MIB / 2 });
+    await pull(a);
+    await cluster.world.runFor(500);
+
+    // Alone it takes 2 s, and sharing the link with the prefetches 30 s. The pieces already requested go first.
+    expect(await us.pull("other", other.bytes)).toBeLessThan(10_000);
+  });
+
   // One of the two is the layer's gateway, and the other reads through it.
   test.each(["us-1", "us-2"])("at %s keeps to the bandwidth limit for a small layer too", async (name) => {
     const { cluster, push } = await start(LIMITED, ["us-2"]);

@@ -48,6 +48,12 @@ export type PieceReadOptions = {
   /** Absent while the size of the blob is unknown: only its first piece is requested then. */
   readonly span?: ByteSpan | undefined;
   readonly isBackground: boolean;
+  /**
+   * Marks a background read that a client of `repo` is about to ask for. It yields only to bandwidth limits and to the
+   * clients of other repositories: throttled in favor of its own, it would cost them another round trip.
+   */
+  readonly isPrefetch?: boolean | undefined;
+  readonly repo?: string | undefined;
   /** Whether a client takes the bytes at its own pace, with no disk in between. */
   readonly isClientPaced?: boolean;
   /** The bandwidth limit that the source applies to all background reads together, if there is one now. */
@@ -76,7 +82,10 @@ type Read = {
   readonly limitBytesPerSecond: PieceReadOptions["limitBytesPerSecond"];
   readonly isSerial: PieceReadOptions["isSerial"];
   readonly requests: Set<PieceRequest>;
-  isBackground: boolean;
+  readonly repo: string | undefined;
+  hasClient: boolean;
+  /** Whether it has the lower priority now. */
+  readonly isBackground: boolean;
   readonly isClientPaced: boolean;
   /** Whether bytes have arrived since the last alarm. */
   hasProgress: boolean;
@@ -117,10 +126,9 @@ export class PieceReader {
   }
 
   /** Starts a read immediately. It ends with the iteration of its chunks, or when `signal` aborts. */
-  read(
-    { span, isBackground, isClientPaced = false, limitBytesPerSecond, isSerial, open }: PieceReadOptions,
-    signal: AbortSignal,
-  ): PieceRead {
+  read(options: PieceReadOptions, signal: AbortSignal): PieceRead {
+    const { span, repo, isPrefetch = false, isClientPaced = false, limitBytesPerSecond, isSerial, open } = options;
+    const mustYield = (): boolean => !isPrefetch || this.#mustPrefetchYield(read);
     const { start, end: firstEnd } = span ?? { start: 0, end: this.#firstPieceBytes() };
     const window = new PieceWindow(start, firstEnd);
     const neverMs = Number.NEGATIVE_INFINITY;
@@ -129,7 +137,11 @@ export class PieceReader {
       open,
       limitBytesPerSecond,
       isSerial,
-      isBackground,
+      repo,
+      hasClient: !options.isBackground,
+      get isBackground() {
+        return !this.hasClient && mustYield();
+      },
       requests: new Set(),
       isClientPaced,
       hasProgress: false,
@@ -175,12 +187,17 @@ export class PieceReader {
         this.#dispatch();
       },
       promote: () => {
-        read.isBackground = false;
+        read.hasClient = true;
         read.promotedMs = this.#clock.monotonicMs();
         read.queueMsAtPromotion = this.pool.queueMs;
         this.#dispatch();
       },
     };
+  }
+
+  #mustPrefetchYield({ repo, limitBytesPerSecond }: Read): boolean {
+    if (limitBytesPerSecond?.() !== undefined) return true;
+    return this.#reads.values().some((other) => other.hasClient && other.repo !== repo);
   }
 
   /** Returns what the pool can deliver in the round trip that it takes to learn the size. */

@@ -13,6 +13,7 @@ export type HolderRead = {
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
   readonly isBackground: boolean;
+  readonly isPrefetch?: boolean;
   /** The peer is this region's gateway, at which the blob may still be arriving. */
   readonly isViaGateway: boolean;
   readonly isOnDemand?: boolean;
@@ -29,7 +30,7 @@ export function canSplit({ pools, peer, isViaGateway }: HolderRead): boolean {
 }
 
 export function readInPieces(
-  { pools, peer, repo, digest, isBackground, isClientPaced, requestIds, signal }: HolderRead,
+  { pools, peer, repo, digest, isBackground, isPrefetch, isClientPaced, requestIds, signal }: HolderRead,
   span?: ByteSpan,
 ): PieceRead {
   let namedRequests = 0;
@@ -39,9 +40,9 @@ export function readInPieces(
     namedRequests = requestIds.length;
     return peer.link.readBlob(digest, start, requestSignal, { ...poolOptions, ...options });
   };
-  return pools
-    .readerOf(peer)
-    .read({ span, isBackground, isClientPaced, limitBytesPerSecond: () => pools.limitFrom(peer), open }, signal);
+  const limitBytesPerSecond = (): number | undefined => pools.limitFrom(peer);
+  const options = { span, repo, isBackground, isPrefetch, isClientPaced, limitBytesPerSecond, open };
+  return pools.readerOf(peer).read(options, signal);
 }
 
 /** `size` returns the size of the blob, once that is known. */

@@ -182,7 +182,8 @@ export class HolderSources {
       reading,
       open: (priority) => {
         if (speculative !== undefined) return speculative.stream(read.size);
-        const isPaced = priority === "background" && !this.#isPartOfPull(read, peer);
+        const isPaced = priority === "background";
+        const isPrefetch = this.#transfer.isOnDemand && read.size <= SHORT_READ.bytesMax;
         const wanted = {
           pools: this.#deps.pools,
           isClientPaced: this.#deps.isClientPaced,
@@ -190,13 +191,14 @@ export class HolderSources {
           repo,
           digest,
           isBackground: isPaced,
+          isPrefetch,
           isViaGateway,
           isOnDemand: this.#transfer.isOnDemand,
           requestIds: this.#transfer.requestIds,
           signal: reading.signal,
         };
         // One stream is as slow as its connection, which may have lost a packet while the others are idle.
-        const oneStreamBytesMax = isPaced ? SPLIT_BYTES_MIN : FIRST_PIECE_BYTES_MIN;
+        const oneStreamBytesMax = isPaced && !isPrefetch ? SPLIT_BYTES_MIN : FIRST_PIECE_BYTES_MIN;
         if (!read.needsOneStream && read.size - read.offset > oneStreamBytesMax && canSplit(wanted)) {
           const { chunks, promote } = readInPieces(wanted, { start: read.offset, end: read.size });
           return { chunks: chunks(), promote, graceMs: 0, isPaced, isSplit: true };
@@ -206,16 +208,6 @@ export class HolderSources {
       },
       close: async () => await speculative?.abandon(),
     };
-  }
-
-  /**
-   * Whether a prefetch is read like the layers that its client already waits for. Throttled in their favor, a small one
-   * would cost the client another round trip, and cross the link twice. Bandwidth limits still apply to every prefetch,
-   * and only a gateway knows those of its own link.
-   */
-  #isPartOfPull({ node, size }: SourceRead, peer: ReachablePeer): boolean {
-    if (!this.#transfer.isOnDemand || size > SHORT_READ.bytesMax || this.isGateway(node)) return false;
-    return this.#deps.pools.limitFrom(peer) === undefined;
   }
 
   /** Returns the speculative read if it is the one that `read` asks for, and ends it otherwise. */
