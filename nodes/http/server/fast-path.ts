@@ -100,7 +100,7 @@ export class FastPath {
   #end({ request: { socket }, response }: Exchange, bytes: Uint8Array | undefined): void {
     if (bytes === undefined || bytes.length <= BUFFERED_SMALL_BYTES) return void response.end(bytes);
     this.#queuedMedium -= 1;
-    if (socket instanceof TLSSocket) endInPieces(response, bytes);
+    if (socket instanceof TLSSocket) endInPieces(response, socket, bytes);
     else response.end(bytes);
     if (socket.writableLength === 0 || response.closed) return;
     this.#unsentMedium += 1;
@@ -144,9 +144,20 @@ export class FastPath {
 }
 
 /** The timeout of a TLS socket sees no progress within one write, and would take a slow reader for a stalled one. */
-function endInPieces(response: ServerResponse, bytes: Uint8Array): void {
-  if (bytes.length <= WRITE_BYTES) return void response.end(bytes);
-  response.write(bytes.subarray(0, WRITE_BYTES), (error) => {
-    if (!(error instanceof Error)) endInPieces(response, bytes.subarray(WRITE_BYTES));
-  });
+function endInPieces(response: ServerResponse, socket: Socket, bytes: Uint8Array): void {
+  let rest = bytes;
+  const end = (): void => {
+    socket.off("end", end);
+    response.end(rest);
+  };
+  const writeNext = (error?: unknown): void => {
+    if (error instanceof Error || response.writableEnded) return;
+    if (rest.length <= WRITE_BYTES || socket.readableEnded) return end();
+    const piece = rest.subarray(0, WRITE_BYTES);
+    rest = rest.subarray(WRITE_BYTES);
+    response.write(piece, writeNext);
+  };
+  // Node ends a socket as soon as its client half-closes.
+  socket.prependListener("end", end);
+  writeNext();
 }

@@ -340,12 +340,15 @@ describe("over TLS", () => {
     expect(statuses).toEqual([200, 200, 404, 200, 400]);
   });
 
-  test("a client that half-closes right after its request is answered", async () => {
+  test.each([4, 900])("a client that half-closes right after its request gets all %i KiB", async (kib) => {
+    const bytes = Buffer.alloc(kib * KIB, "cached");
     await using node = await listen({ tls: SELF_SIGNED });
-    const blob = await node.push("team/app", SMALL);
+    const blob = await node.push("team/app", bytes);
     using first = await RawConnection.open(node.port, CERTIFICATE);
-    await first.write(requestHead("GET", blob));
-    await first.reply();
+    for (let read = 0; read < 2; read += 1) {
+      await first.write(requestHead("GET", blob));
+      await first.reply();
+    }
     const clients = [1, 2].map(() => connectTls({ host: "127.0.0.1", port: node.port, ca: CERTIFICATE }));
     await Promise.all(
       clients.map(async (client) => {
@@ -356,7 +359,7 @@ describe("over TLS", () => {
     // Only the second response of an iteration waits for the batch.
     for (const client of clients) client.end(requestHead("GET", blob));
 
-    for (const client of clients) expect((await client.toArray()).join("")).toContain(SMALL.toString());
+    for (const client of clients) expect((await client.toArray()).join("").endsWith(bytes.toString())).toBe(true);
     expect(wasCached(node)).toBe(true);
   });
 
