@@ -16,8 +16,8 @@ const MEMORY_SHARE = 1 / 16;
 const PROTECTED_MS = 5_000;
 /** How many entries a miss examines for one that can be replaced. */
 const REPLACEMENT_PROBES = 8;
-/** The key's lower bits are the block's number, which is enough for a file of 8 TiB. */
-const NUMBER_BITS = 24n;
+/** A key counts the blocks as if every file had this size. */
+const FILE_BYTES_MAX = 2 ** 43;
 /** In place of a count of users. */
 const LOCKED = -1;
 const NO_KEY = 0n;
@@ -39,15 +39,13 @@ export type BlockMemory = {
 /** `bytes` stay as they are until `release`. */
 export type Lease = { readonly bytes: Uint8Array; readonly release: () => void };
 
-export type CachedFile = {
-  /** A positive number that no other file, and no other version of this one, has had. */
-  readonly id: number;
-  readonly size: number;
-  /** Returns how many bytes it could read without waiting. */
-  readonly read: (target: Uint8Array, position: number) => number;
-};
+/** `id` is a positive number that no other file, and no other version of this one, has had. */
+export type FileVersion = { readonly id: number; readonly size: number };
 
-/** Only the blocks in use take memory. Returns `undefined` on a system that could not fill or free them. */
+/** Resolves with how many bytes it has read. */
+type Read = (target: Uint8Array, position: number) => Promise<number>;
+
+/** Only the blocks in use take memory. Returns `undefined` on a system that could not free them. */
 export function createBlockMemory(bytesMax = CACHE_BYTES_MAX): BlockMemory | undefined {
   if (loadMadvise() === undefined) return undefined;
   const limitBytes = process.constrainedMemory();
@@ -79,18 +77,36 @@ export class BlockCache {
     this.#protectedMs = protectedMs;
   }
 
-  /** Returns the bytes from `at` to the end of their block, if it is here or can be loaded without waiting. */
-  lease(file: CachedFile, at: number): Lease | undefined {
+  /** Returns the bytes from `at` to the end of their block, if it is here. */
+  lease(file: FileVersion, at: number): Lease | undefined {
     const { keys, lengths, users, usedAtMs } = this.#memory;
-    const number = Math.floor(at / BLOCK_BYTES);
-    if (BigInt(number) >> NUMBER_BITS !== 0n) return undefined;
-    const key = (BigInt(file.id) << NUMBER_BITS) + BigInt(number);
-    const found = keys.indexOf(key);
-    const entry = found >= 0 ? this.#use(found, key) : this.#load(file, number, key);
-    if (entry === undefined) return undefined;
+    const key = keyOf(file, at);
+    const entry = keys.indexOf(key);
+    if (entry < 0 || file.size > FILE_BYTES_MAX || !this.#use(entry, key)) return undefined;
     usedAtMs[entry] = uptimeMs();
     const bytes = this.#blockOf(entry).subarray(at % BLOCK_BYTES, lengths[entry]);
     return { bytes, release: () => void Atomics.sub(users, entry, 1) };
+  }
+
+  /** Reads the block of `at`, unless it is here, another download is reading it, or there is no room. @throws as `read`. */
+  async load(file: FileVersion, at: number, read: Read): Promise<void> {
+    const { keys, lengths, users, usedAtMs } = this.#memory;
+    const key = keyOf(file, at);
+    const entry = file.size > FILE_BYTES_MAX || keys.includes(key) ? undefined : this.#lockReplaceable();
+    if (entry === undefined) return;
+    Atomics.store(keys, entry, key);
+    const start = at - (at % BLOCK_BYTES);
+    const block = this.#blockOf(entry).subarray(0, Math.max(0, file.size - start));
+    let isComplete = false;
+    try {
+      isComplete = at < file.size && (await read(block, start)) === block.length;
+    } finally {
+      lengths[entry] = block.length;
+      usedAtMs[entry] = uptimeMs();
+      if (!isComplete) this.#free(entry);
+      Atomics.store(users, entry, 0);
+      this.#scheduleSweep();
+    }
   }
 
   /** Returns the memory of the blocks that were not used lately to the system, until the cache is empty. */
@@ -111,31 +127,18 @@ export class BlockCache {
   }
 
   #free(entry: number): void {
+    Atomics.store(this.#memory.keys, entry, NO_KEY);
     this.#madvise?.(this.#blockOf(entry), BigInt(BLOCK_BYTES), MADV_DONTNEED);
   }
 
-  #use(entry: number, key: bigint): number | undefined {
+  #use(entry: number, key: bigint): boolean {
     const { keys, users } = this.#memory;
     const count = Atomics.load(users, entry);
-    if (count === LOCKED || Atomics.compareExchange(users, entry, count, count + 1) !== count) return undefined;
+    if (count === LOCKED || Atomics.compareExchange(users, entry, count, count + 1) !== count) return false;
     // Another thread may have replaced the block since it was found.
-    if (Atomics.load(keys, entry) === key) return entry;
+    if (Atomics.load(keys, entry) === key) return true;
     Atomics.sub(users, entry, 1);
-    return undefined;
-  }
-
-  #load({ size, read }: CachedFile, number: number, key: bigint): number | undefined {
-    const { keys, lengths, users } = this.#memory;
-    const entry = this.#lockReplaceable();
-    if (entry === undefined) return undefined;
-    const block = this.#blockOf(entry).subarray(0, Math.max(0, size - number * BLOCK_BYTES));
-    const isComplete = block.length > 0 && read(block, number * BLOCK_BYTES) === block.length;
-    lengths[entry] = block.length;
-    if (isComplete) Atomics.store(keys, entry, key);
-    else this.#free(entry);
-    this.#scheduleSweep();
-    Atomics.store(users, entry, isComplete ? 1 : 0);
-    return isComplete ? entry : undefined;
+    return false;
   }
 
   #lockReplaceable(): number | undefined {
@@ -147,18 +150,19 @@ export class BlockCache {
     return undefined;
   }
 
-  /** Also empties the entry. */
   #lockIfUnused(entry: number): boolean {
     const { keys, users, usedAtMs } = this.#memory;
     const isProtected = keys[entry] !== NO_KEY && uptimeMs() - (usedAtMs[entry] ?? 0) < this.#protectedMs;
-    if (isProtected || Atomics.compareExchange(users, entry, 0, LOCKED) !== 0) return false;
-    Atomics.store(keys, entry, NO_KEY);
-    return true;
+    return !isProtected && Atomics.compareExchange(users, entry, 0, LOCKED) === 0;
   }
 
   #blockOf(entry: number): Uint8Array {
     return this.#memory.bytes.subarray(entry * BLOCK_BYTES, (entry + 1) * BLOCK_BYTES);
   }
+}
+
+function keyOf({ id }: FileVersion, at: number): bigint {
+  return BigInt(id) * BigInt(FILE_BYTES_MAX / BLOCK_BYTES) + BigInt(Math.floor(at / BLOCK_BYTES));
 }
 
 function loadMadvise() {

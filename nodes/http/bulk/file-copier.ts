@@ -1,9 +1,11 @@
 /**
  * Copies spans of files to sockets where `sendfile` cannot, as under TLS. It runs on the thread that owns the socket.
  *
- * Each write takes its bytes from the block cache, or else from the page cache. Only what neither has is read by the
- * thread pool, a slot's worth at a time. When its socket is full, a download keeps the bytes that are being written, and
- * returns the slot and the other buffers. Reading those again costs less than holding them for thousands of slow clients.
+ * The bytes come from the block cache, or else from the thread pool, a slot's worth at a time. This thread reads no file
+ * itself: even with `RWF_NOWAIT`, a read starts read-ahead, which blocks while the queue of a hanging disk is full.
+ *
+ * When its socket is full, a download keeps the bytes that are being written, and returns the slot and the other buffers.
+ * Reading those again costs less than holding them for thousands of slow clients.
  */
 import { readv } from "node:fs";
 import type { Writable } from "node:stream";
@@ -12,7 +14,6 @@ import { freeMemory } from "../../../shared/free-memory.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { asError } from "../../../shared/oci/errors.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
-import { readCached } from "../../platform/system/read-cached.ts";
 import type { CopyResult, CopySource } from "../../ports/sendable.ts";
 import { BLOCK_BYTES, type BlockCache, type Lease } from "./block-cache.ts";
 import { SLOT_BYTES, type SlotQueue } from "./slot-queue.ts";
@@ -35,8 +36,11 @@ export type CopyRequest = CopySource & {
   readonly idleMs: number;
 };
 
-/** `pending` is the last write, if the socket was too full to take it. It resolves with whether it succeeded. */
-type Written = { readonly bytes: number; readonly pending?: Promise<boolean> };
+/** `pending` is the last write, if the socket was too full to take it. */
+type Written = {
+  readonly bytes: number;
+  readonly pending?: { readonly bytes: number; readonly succeeded: Promise<boolean> };
+};
 
 export class FileCopier {
   readonly #queue: SlotQueue;
@@ -79,8 +83,9 @@ export class FileCopier {
         const chunk = { start: at, end: Math.min(span.end, at + slot.bytes) };
         const { bytes, pending } = await this.#copyChunk(request, chunk, socket, readBytesMax).finally(slot.release);
         if (pending !== undefined) {
-          using _ = setTimeout(() => socket.destroy(), idleMs);
-          if (!(await unlessAborted(pending, closed))) break;
+          // TLS shows no progress within a write, so a long one gets the time of as many usual ones.
+          using _ = setTimeout(() => socket.destroy(), idleMs * Math.ceil(pending.bytes / WRITE_BYTES));
+          if (!(await unlessAborted(pending.succeeded, closed))) break;
         }
         at += bytes;
         if (bytes >= LONG_WRITE_BYTES) this.#allowLongWrites(socket);
@@ -95,25 +100,24 @@ export class FileCopier {
   }
 
   async #copyChunk(
-    source: CopySource,
+    { file, hotVersion }: CopySource,
     { start, end }: ByteSpan,
     socket: Writable,
     readBytesMax: number,
   ): Promise<Written> {
     const writeBytes = this.#withLongWrites.has(socket) ? LONG_WRITE_BYTES : WRITE_BYTES;
-    const cached = await writeUntilFull(socket, (sentBytes) => {
-      const at = start + sentBytes;
-      // Writes end at multiples of their size, so that none spans two blocks.
-      const writeEnd = Math.min(end, at - (at % writeBytes) + writeBytes);
-      return at === end ? undefined : this.#readFromMemory(source, { start: at, end: writeEnd });
-    });
-    if (cached.bytes > 0) return cached;
+    if (hotVersion !== undefined && this.#blocks !== undefined) {
+      const blocks = this.#blocks;
+      await blocks.load(hotVersion, start, async (block, at) => (await readInto(file, [block], at)).bytesRead);
+      const cached = await writeUntilFull(socket, (sentBytes) => {
+        const at = start + sentBytes;
+        const block = at === end ? undefined : blocks.lease(hotVersion, at);
+        return block && { ...block, bytes: block.bytes.subarray(0, Math.min(writeBytes, end - at)) };
+      });
+      if (cached.bytes > 0) return cached;
+    }
 
-    const leases = await this.#readFromDisk(
-      source.file,
-      { start, end: Math.min(end, start + readBytesMax) },
-      writeBytes,
-    );
+    const leases = await this.#read(file, { start, end: Math.min(end, start + readBytesMax) }, writeBytes);
     const written = await writeUntilFull(socket, () => leases.shift());
     for (const unwritten of leases) unwritten.release();
     return written;
@@ -126,18 +130,7 @@ export class FileCopier {
     socket.once("close", () => sockets.delete(socket));
   }
 
-  #readFromMemory({ file, hotVersion }: CopySource, { start, end }: ByteSpan): Lease | undefined {
-    const read = (target: Uint8Array, position: number): number => readCached(file, target, position);
-    const block = hotVersion && this.#blocks?.lease({ ...hotVersion, read }, start);
-    if (block !== undefined) return { ...block, bytes: block.bytes.subarray(0, end - start) };
-    const { bytes, release } = this.#leaseBuffer(end - start);
-    const bytesRead = read(bytes, start);
-    if (bytesRead > 0) return { bytes: bytes.subarray(0, bytesRead), release };
-    release();
-    return undefined;
-  }
-
-  async #readFromDisk(file: number, { start, end }: ByteSpan, writeBytes: number): Promise<Lease[]> {
+  async #read(file: number, { start, end }: ByteSpan, writeBytes: number): Promise<Lease[]> {
     const leases: Lease[] = [];
     for (let at = start; at < end; at += writeBytes) leases.push(this.#leaseBuffer(Math.min(writeBytes, end - at)));
     const buffers = leases.map(({ bytes }) => bytes);
@@ -168,6 +161,7 @@ async function writeUntilFull(socket: Writable, next: (sentBytes: number) => Lea
   const result = Promise.withResolvers<Written>();
   const lastWrite = Promise.withResolvers<boolean>();
   let bytes = 0;
+  let lastBytes = 0;
   let isOver = false;
   const finish = (written: Written): void => {
     isOver = true;
@@ -176,7 +170,8 @@ async function writeUntilFull(socket: Writable, next: (sentBytes: number) => Lea
   const writeNext = (): void => {
     const lease = next(bytes);
     if (lease === undefined) return finish({ bytes });
-    bytes += lease.bytes.length;
+    lastBytes = lease.bytes.length;
+    bytes += lastBytes;
     socket.write(lease.bytes, (error) => {
       lease.release();
       if (error instanceof Error || socket.destroyed) lastWrite.resolve(false);
@@ -187,7 +182,7 @@ async function writeUntilFull(socket: Writable, next: (sentBytes: number) => Lea
   // A write that the kernel takes at once completes within an iteration. One that takes longer waits for the client.
   const watch = (earlierBytes: number): void => {
     if (isOver) return;
-    if (bytes === earlierBytes) finish({ bytes, pending: lastWrite.promise });
+    if (bytes === earlierBytes) finish({ bytes, pending: { bytes: lastBytes, succeeded: lastWrite.promise } });
     else setImmediate(watch, bytes);
   };
   writeNext();

@@ -14,7 +14,6 @@ import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { CopySource, CopyTarget, OpenFile, SendTarget } from "../../ports/sendable.ts";
 import { classifyDiskError } from "../files/disk-failure.ts";
 import type { FileSender } from "../sendfile/file-sender.ts";
-import { readCached } from "../system/read-cached.ts";
 import { ThreadError } from "../system/system-error.ts";
 import type { BufferPool } from "./buffer-pool.ts";
 
@@ -156,9 +155,7 @@ export class SharedFile {
     const copied = target.length === 0 ? 0 : (incoming?.copyRecent(target, start) ?? 0);
     if (copied > 0) return target.subarray(0, copied);
     await incoming?.waitUntilWritten(start + target.length);
-    // For a short read, the trip to the thread pool would cost many times as much as the read.
-    const isShort = target.length > 0 && target.length <= SMALL_BLOB_BYTES_MAX;
-    for (let done = isShort ? readCached(this.handle.fd, target, start) : 0; done < target.length;) {
+    for (let done = 0; done < target.length;) {
       const bytesRead = await readInto(this.handle.fd, target, done, start + done);
       if (bytesRead === 0) throw new Error(`the file ends at ${start + done}, before what was asked for`);
       done += bytesRead;

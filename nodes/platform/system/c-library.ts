@@ -17,7 +17,7 @@ export function cFunctions<const Signatures extends FunctionDefinitions>(
   }
 }
 
-/** Returns the address of the first byte, for a C structure that points to it. Call it only if `cFunctions` has succeeded. */
+/** Returns the address of the first byte. Call it only if `cFunctions` has succeeded. */
 export function addressOf(bytes: Uint8Array): bigint {
   return process.getBuiltinModule("node:ffi").getRawPointer(bytes);
 }

@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { closeSync, openSync } from "node:fs";
-import { open, statfs, truncate } from "node:fs/promises";
+import { truncate } from "node:fs/promises";
 import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
@@ -8,13 +8,11 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { fileDescriptorOf } from "../../../nodes/http/server/body-writer.ts";
 import { FileDisk } from "../../../nodes/platform/data-directory/file-disk.ts";
 import { SENDFILE_TRANSFERS_MAX } from "../../../nodes/platform/sendfile/file-sender.ts";
-import { readCached } from "../../../nodes/platform/system/read-cached.ts";
 import type { StoredBlob } from "../../../nodes/ports/blob-store.ts";
 import type { SendTarget } from "../../../nodes/ports/sendable.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { digestOf, hexOf } from "../../../shared/oci/digest.ts";
 import { RawConnection } from "../../support/clients/raw-http.ts";
-import { run } from "../../support/deploy/programs.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
@@ -173,22 +171,6 @@ describe("a file that is sent by the operating system", needs("linux"), () => {
     expect(await Promise.all(sent)).toEqual(pairs.map(() => true));
     expect(await Promise.all(received)).toEqual(pairs.map((_, start) => digestOf(OTHER.subarray(start))));
     await blob.close();
-  });
-
-  test("is read without the thread pool only while it is in the page cache", async () => {
-    await using file = await open(join(folder.path, "cached"), "w+");
-    await file.writeFile(OTHER);
-    await file.sync();
-    const target = Buffer.alloc(100_000);
-
-    const bytesRead = readCached(file.fd, target, 7);
-
-    // Some file systems, such as tmpfs, have no such reads.
-    const isExt4 = (await statfs(folder.path)).type === 0xef53;
-    expect(isExt4 ? [target.length] : [0, target.length]).toContain(bytesRead);
-    expect(target.subarray(0, bytesRead).equals(OTHER.subarray(7, 7 + bytesRead))).toBe(true);
-    await run("dd", [`if=${folder.path}/cached`, "iflag=nocache", "count=0"]);
-    expect(readCached(file.fd, Buffer.alloc(MIB), MIB)).toBeLessThan(MIB);
   });
 
   test("ends the connection when its thread dies, and the next transfer gets another thread", async () => {

@@ -29,12 +29,7 @@ export const MODULES: readonly Module[] = [
   { name: "nodes/registry", holds: ["nodes/registry/"], tier: 4 },
   { name: "nodes/node.ts", holds: ["nodes/node.ts", "nodes/wiring/"], tier: 5 },
   { name: "nodes/codec", holds: ["nodes/codec/"], tier: 5, imports: ["shared", "proto/gen", "nodes/ports"] },
-  {
-    name: "nodes/http",
-    holds: ["nodes/http/"],
-    tier: 6,
-    codeFrom: ["nodes/platform/system/c-library.ts", "nodes/platform/system/read-cached.ts"],
-  },
+  { name: "nodes/http", holds: ["nodes/http/"], tier: 6, codeFrom: ["nodes/platform/system/c-library.ts"] },
   {
     name: "nodes/console",
     holds: ["nodes/console/"],

@@ -14,15 +14,13 @@ function cacheOfLayer(protectedMs: number) {
   const memory = createBlockMemory(2 * BLOCK_BYTES);
   assert(memory !== undefined);
   const cache = new BlockCache(memory, protectedMs);
-  const file = {
-    id: 1,
-    size: BYTES.length,
-    read: (target: Uint8Array, at: number) => stored.subarray(at).copy(target),
-  };
+  const file = { id: 1, size: BYTES.length };
+  const read = async (target: Uint8Array, at: number) => stored.subarray(at).copy(target);
   const truncate = (size: number): void => void (stored = BYTES.subarray(0, size));
   /** Returns whether the block is served, and checks its bytes. */
-  const has = (number: number, id = 1): boolean => {
+  const has = async (number: number, id = 1): Promise<boolean> => {
     const at = number * BLOCK_BYTES + 7;
+    await cache.load({ ...file, id }, at, read);
     const lease = cache.lease({ ...file, id }, at);
     if (lease !== undefined) expect(BYTES.subarray(at, at - 7 + BLOCK_BYTES).equals(lease.bytes)).toBe(true);
     lease?.release();
@@ -32,27 +30,40 @@ function cacheOfLayer(protectedMs: number) {
 }
 
 describe("the block cache", needs("linux"), () => {
-  test("keeps the blocks that were used lately, and serves them without the file, but only for its version", () => {
+  test("keeps the blocks that were used lately, and serves them without the file, but only for its version", async () => {
     const { truncate, has } = cacheOfLayer(FOREVER_MS);
-    expect([has(3), has(0), has(1)]).toEqual([true, true, false]);
+    expect([await has(3), await has(0), await has(1)]).toEqual([true, true, false]);
 
     truncate(0);
 
-    expect([has(3), has(0), has(0, 2)]).toEqual([true, true, false]);
+    expect([await has(3), await has(0), await has(0, 2)]).toEqual([true, true, false]);
   });
 
-  test("takes no block of which the file has lost a part", () => {
+  test("takes no block of which the file has lost a part", async () => {
     const { truncate, has } = cacheOfLayer(FOREVER_MS);
     truncate(2 * BLOCK_BYTES - 1);
 
-    expect([has(1), has(0)]).toEqual([false, true]);
+    expect([await has(1), await has(0)]).toEqual([false, true]);
+  });
+
+  test("serves no block while it is being read, or after its read has failed", async () => {
+    const { cache, file, has } = cacheOfLayer(FOREVER_MS);
+    const reading = Promise.withResolvers<number>();
+    const loading = cache.load(file, 0, async () => await reading.promise);
+    expect(await has(0)).toBe(false);
+
+    reading.reject(new Error("the disk failed"));
+
+    await expect(loading).rejects.toThrow("the disk failed");
+    expect([cache.lease(file, 0), await has(0), await has(1)]).toEqual([undefined, true, true]);
   });
 
   test("neither replaces nor frees a block while it is leased, and frees all in the end", async () => {
     const { memory, cache, file, has } = cacheOfLayer(0);
+    await has(0);
     const lease = cache.lease(file, 0);
 
-    expect([has(1), has(2), has(3)]).toEqual([true, true, true]);
+    expect([await has(1), await has(2), await has(3)]).toEqual([true, true, true]);
     await expect.poll(() => memory.keys.filter(Boolean)).toHaveLength(1);
     expect(digestOf(Buffer.from(lease?.bytes ?? []))).toBe(digestOf(BYTES.subarray(0, BLOCK_BYTES)));
 
@@ -67,9 +78,11 @@ describe("the block cache", needs("linux"), () => {
       import { parentPort, workerData } from "node:worker_threads";
       import { BLOCK_BYTES, BlockCache } from "${module.href}";
       const { memory, bytes } = workerData, cache = new BlockCache(memory, 0), counts = { right: 0, wrong: 0 };
-      const file = { id: 1, size: bytes.length, read: (target, at) => Buffer.from(bytes.buffer, bytes.byteOffset + at).copy(target) };
+      const file = { id: 1, size: bytes.length }, read = async (target, at) => Buffer.from(bytes.buffer, bytes.byteOffset + at).copy(target);
       while (counts.right + counts.wrong < 1_000) {
-        const at = Math.floor(Math.random() * 4) * BLOCK_BYTES, lease = cache.lease(file, at);
+        const at = Math.floor(Math.random() * 4) * BLOCK_BYTES;
+        await cache.load(file, at, read);
+        const lease = cache.lease(file, at);
         if (lease) counts[Buffer.compare(lease.bytes, bytes.subarray(at, at + BLOCK_BYTES)) ? "wrong" : "right"] += 1;
         lease?.release();
       }

@@ -32,6 +32,10 @@ class Client extends Writable {
     return digestOf(Buffer.concat(this.#received));
   }
 
+  stall() {
+    this.#isStalled = true;
+  }
+
   resume() {
     this.#isStalled = false;
     this.#complete?.();
@@ -111,4 +115,17 @@ test("only a limited number of fast clients get long writes, until one of them c
   expect((await served()).longestWrite).toBe(WRITE_BYTES);
   for (const client of early.slice(0, 1)) await once(client.destroy(), "close");
   expect((await served()).longestWrite).toBe(LONG_WRITE_BYTES);
+});
+
+test("a client that was fast has as much time for each byte of a long write as any other", async () => {
+  const copy = await copierOfLayer();
+  const client = new Client({ isStalled: false });
+  await copy(client);
+  client.stall();
+  const startedMs = performance.now();
+
+  await copy(client, { idleMs: 20 });
+
+  expect([client.longestWrite, client.destroyed]).toEqual([LONG_WRITE_BYTES, true]);
+  expect(performance.now() - startedMs).toBeGreaterThan((LONG_WRITE_BYTES / WRITE_BYTES - 1) * 20);
 });
