@@ -25,6 +25,8 @@ export const LONG_WRITE_BYTES = BLOCK_BYTES;
 /** These two are for all TLS threads together. */
 export const LONG_WRITE_SOCKETS_MAX = 64;
 const SPARE_BYTES_MAX = 12 * SLOT_BYTES;
+/** With more downloads on a thread, long writes would add a tenth to the peak memory of the rollout. */
+export const LONG_WRITE_COPIES_MAX = 128;
 
 const readInto = promisify(readv);
 
@@ -49,6 +51,7 @@ export class FileCopier {
   /** By their size. */
   readonly #spare = new Map<number, ArrayBuffer[]>();
   readonly #withLongWrites = new Set<Writable>();
+  #copies = 0;
 
   /** `threads` share the limits. No thread needs more than half of them. */
   constructor(queue: SlotQueue, blocks?: BlockCache, threads = 1) {
@@ -75,6 +78,7 @@ export class FileCopier {
     let at = span.start;
     let readBytesMax = SLOT_BYTES;
     let queuedMs = 0;
+    this.#copies += 1;
     try {
       while (at < span.end && socket.writable) {
         if (interrupt?.aborted === true) break;
@@ -95,6 +99,8 @@ export class FileCopier {
     } catch (cause) {
       const { code, message }: NodeJS.ErrnoException = asError(cause);
       if (!closed.aborted) return { sentBytes: at - span.start, failure: { code, message } };
+    } finally {
+      this.#copies -= 1;
     }
     return { sentBytes: at - span.start, queuedMs };
   }
@@ -125,7 +131,8 @@ export class FileCopier {
 
   #allowLongWrites(socket: Writable): void {
     const sockets = this.#withLongWrites;
-    if (sockets.has(socket) || sockets.size >= LONG_WRITE_SOCKETS_MAX * this.#share || socket.destroyed) return;
+    const hasRoom = sockets.size < LONG_WRITE_SOCKETS_MAX * this.#share && this.#copies <= LONG_WRITE_COPIES_MAX;
+    if (!hasRoom || sockets.has(socket) || socket.destroyed) return;
     sockets.add(socket);
     socket.once("close", () => sockets.delete(socket));
   }

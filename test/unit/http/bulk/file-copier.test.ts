@@ -7,6 +7,7 @@ import { BulkScheduler } from "../../../../nodes/http/bulk/bulk-scheduler.ts";
 import {
   FileCopier,
   LONG_WRITE_BYTES,
+  LONG_WRITE_COPIES_MAX,
   LONG_WRITE_SOCKETS_MAX,
   WRITE_BYTES,
 } from "../../../../nodes/http/bulk/file-copier.ts";
@@ -128,4 +129,20 @@ test("a client that was fast has as much time for each byte of a long write as a
 
   expect([client.longestWrite, client.destroyed]).toEqual([LONG_WRITE_BYTES, true]);
   expect(performance.now() - startedMs).toBeGreaterThan((LONG_WRITE_BYTES / WRITE_BYTES - 1) * 20);
+});
+
+test.each([
+  [LONG_WRITE_COPIES_MAX - 1, LONG_WRITE_BYTES],
+  [LONG_WRITE_COPIES_MAX, WRITE_BYTES],
+])("beside %i other downloads, a fast client gets writes of %i bytes", async (length, writeBytes) => {
+  const copy = await copierOfLayer();
+  const others = Array.from({ length }, () => new Client({ isStalled: true }));
+  const copying = Promise.all(others.map(async (other) => await copy(other, { end: WRITE_BYTES })));
+  const client = new Client({ isStalled: false });
+
+  await copy(client);
+
+  expect(client.longestWrite).toBe(writeBytes);
+  for (const other of others) other.resume();
+  await copying;
 });
