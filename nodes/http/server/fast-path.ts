@@ -41,11 +41,7 @@ export class FastPath {
   readonly #commonRawHeaders: readonly string[];
   /** Responses not yet flushed to the kernel. Each keeps its bytes in memory, even if the cache evicts them. */
   readonly #unsent = new Set<Promise<undefined>>();
-  readonly #batch = new WriteBatch({
-    end: (exchange, bytes) => this.#end(exchange, bytes),
-    onWritten: (exchange) => this.#releaseWhenSent(exchange),
-  });
-  #queuedMedium = 0;
+  readonly #batch = new WriteBatch((exchange) => this.#releaseWhenSent(exchange));
   #unsentMedium = 0;
 
   constructor(deps: ResponderDeps) {
@@ -73,10 +69,13 @@ export class FastPath {
     if (sentBytes > bytesMax) return false;
 
     response.writeHead(reply.status, this.#rawHeadersOf(withNamespace(reply, target), exchange.trace.id));
-    if (sentBytes > BUFFERED_SMALL_BYTES) this.#queuedMedium += 1;
-    this.#batch.add(exchange, bytes);
-    // Only the write shows whether a response stays unsent.
-    if (this.#queuedMedium > 0 && this.#queuedMedium + this.#unsentMedium >= UNSENT_RESPONSES_MAX) this.#batch.write();
+    if (sentBytes <= BUFFERED_SMALL_BYTES) this.#batch.add(exchange, bytes);
+    else {
+      if (bytes !== undefined && request.socket instanceof TLSSocket) endInPieces(response, request.socket, bytes);
+      else response.end(bytes);
+      this.#countUntilSent(exchange);
+      this.#releaseWhenSent(exchange);
+    }
     const durationMs = clock.monotonicMs() - exchange.startedMs;
     accessLog.record(exchange, {
       status: reply.status,
@@ -96,12 +95,8 @@ export class FastPath {
     await Promise.all(this.#unsent);
   }
 
-  /** Small responses are not counted: each is unsent until a TLS thread reports back, however fast its client is. */
-  #end({ request: { socket }, response }: Exchange, bytes: Uint8Array | undefined): void {
-    if (bytes === undefined || bytes.length <= BUFFERED_SMALL_BYTES) return void response.end(bytes);
-    this.#queuedMedium -= 1;
-    if (socket instanceof TLSSocket) endInPieces(response, socket, bytes);
-    else response.end(bytes);
+  /** Small responses do not count: each is unsent until a TLS thread reports back, however fast its client is. */
+  #countUntilSent({ request: { socket }, response }: Exchange): void {
     if (socket.writableLength === 0 || response.closed) return;
     this.#unsentMedium += 1;
     response.once("close", () => (this.#unsentMedium -= 1));
@@ -152,7 +147,7 @@ function endInPieces(response: ServerResponse, socket: Socket, bytes: Uint8Array
   };
   const writeNext = (error?: unknown): void => {
     if (error instanceof Error || response.writableEnded) return;
-    if (rest.length <= WRITE_BYTES || socket.readableEnded) return end();
+    if (rest.length <= WRITE_BYTES) return end();
     const piece = rest.subarray(0, WRITE_BYTES);
     rest = rest.subarray(WRITE_BYTES);
     response.write(piece, writeNext);
