@@ -58,6 +58,7 @@ const NOT_BASIC = [
   "contract/{disk,journal-files,row-store}",
   "property/metadata-convergence",
   "storage/kv/journal-crashes",
+  "unit/http/bulk/block-cache",
   "unit/http/server/fast-path",
   "unit/platform/data-directory/data-directory",
   "unit/platform/staging/staging-writer",
