@@ -22,7 +22,7 @@ import { SENDFILE } from "./send-thread.ts";
  */
 export const SENDFILE_TRANSFERS_MAX = 1_024;
 
-/** The kernel does most of TCP's work on the thread that sends, so one thread limits a node to about 2 GiB/s. */
+/** The kernel does most of TCP's work on the thread that sends, so one thread would limit a node to a few GiB/s. */
 const THREADS_MAX = 4;
 const TRANSFERS_BEFORE_NEXT_THREAD = 3;
 
